@@ -77,8 +77,11 @@ backup:
   interval: 1h
   # Which backups are kept: a number of backups, or a maximum age such as 720h.
   retention: 168
+  # The public keys (age1…) to which the members encrypt the backups. If empty, the backups are not
+  # encrypted. See kubernetes.md#encrypt-the-backups.
+  recipients: []
   # The name of a secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. It can also contain
-  # AWS_ENDPOINT_URL and AWS_REGION.
+  # AWS_ENDPOINT_URL and AWS_REGION. For a role instead of keys, see kubernetes.md#schedule-backups.
   existingSecret: ""
   # The name of a ReadWriteMany volume claim. All members mount it at /backups.
   existingClaim: ""
@@ -88,6 +91,9 @@ restore:
   # While this is set, no member runs, and one job for each member restores the backup onto its
   # volume. See kubernetes.md#restore-a-backup.
   from: ""
+  # Required for an encrypted backup, NAME.db.age: the name of a secret that has the file of
+  # age-keygen under the key "identity". Only the restore jobs mount it.
+  identitySecret: ""
   # The restore adds this number to the revision, so that clients never see a revision that they
   # already know with different content.
   bumpRevision: 1000000000
@@ -128,8 +134,8 @@ pdb:
   # If set, this is used instead of maxUnavailable.
   minAvailable: ""
 
-# The service account of the members. They need no permissions, because they do not use the
-# Kubernetes API.
+# The service account of the members and the restore jobs. They do not use the Kubernetes API, but
+# an annotation such as eks.amazonaws.com/role-arn can give them a role for the backup store.
 serviceAccount:
   create: false
   # If empty, a created account gets the name of the StatefulSet. If empty and create is false, the
@@ -151,6 +157,7 @@ metrics:
 # Example: {ETCD_QUOTA_BACKEND_BYTES: 8589934592}
 # By default, the cluster compacts history that is older than 10 minutes when half of the quota is
 # in use. If you set any ETCD_AUTO_COMPACTION_… variable, that default is not used.
+# The restore jobs get env and extraEnvVars, too, but of the ETCD_… settings only ETCD_BACKUP_S3_….
 env: {}
 # More environment variables, in the format of a container's `env`. Use this for valueFrom.
 extraEnvVars: []

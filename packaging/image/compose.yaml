@@ -32,9 +32,13 @@ services:
       # Compact old revisions before they fill the space quota.
       ETCD_AUTO_COMPACTION_MODE: quota
       ETCD_AUTO_COMPACTION_RETENTION: 10m
+      # Hourly backups in the volume "backups", and the public keys that encrypt them. See
+      # containers.md#back-up-and-restore-with-docker-compose.
+      # ETCD_BACKUP_URL: file:///var/etcd
+      # ETCD_BACKUP_RECIPIENTS: age1...
       SWARM_TASK: "{{.Task.ID}}"
     ports: ["2379:2379"]
-    volumes: ["infra0:/var/lib/etcd"]
+    volumes: ["infra0:/var/lib/etcd", "backups:/var/etcd"]
   infra1:
     <<: *member
     environment:
@@ -43,7 +47,7 @@ services:
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://infra1:2380
       ETCD_ADVERTISE_CLIENT_URLS: http://infra1:2379
     ports: ["22379:2379"]
-    volumes: ["infra1:/var/lib/etcd"]
+    volumes: ["infra1:/var/lib/etcd", "backups:/var/etcd"]
   infra2:
     <<: *member
     environment:
@@ -52,9 +56,11 @@ services:
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://infra2:2380
       ETCD_ADVERTISE_CLIENT_URLS: http://infra2:2379
     ports: ["32379:2379"]
-    volumes: ["infra2:/var/lib/etcd"]
+    volumes: ["infra2:/var/lib/etcd", "backups:/var/etcd"]
 
 volumes:
   infra0:
   infra1:
   infra2:
+  # Mounted at /var/etcd, because the image lets every user write to a new volume there.
+  backups:

@@ -147,6 +147,8 @@ def test_version_is_that_of_the_program():
     ("metrics.alerts=true", "needs metrics.serviceMonitor"),
     # The jobs could choose different backups.
     ("restore.from=s3://bucket/prefix", "not match pattern"),
+    ("backup.recipients={AGE-SECRET-KEY-1" + "Q" * 58 + "}", "not match pattern"),
+    ("restore.from=s3://bucket/a.db.age", "needs restore.identitySecret"),
     ("restore.from=s3://bucket/a.db", "for a new installation")])
 def test_invalid_value(value, complaint):
     done = helm("template", RELEASE, CHART, "--is-upgrade", values=[IMAGE, value])
@@ -238,6 +240,21 @@ def test_tools_use_the_directories_of_the_members():
     for container in [*members["spec"]["template"]["spec"]["initContainers"],
                       *(job["spec"]["template"]["spec"]["containers"][0] for job in of_kind(objects, "Job"))]:
         assert {"--data-dir=/var/lib/etcd/other", "--wal-dir=/var/lib/etcd/log"} < set(container["args"])
+
+
+@pytest.mark.parametrize("url", ["", "s3://other/prefix"])
+def test_restore_jobs_get_the_store_settings_and_the_identity(url):
+    objects = render(
+        *EVERYTHING, f"backup.url={url}", "restore.from=s3://bucket/prefix/a.db.age", "restore.identitySecret=age-key",
+        "env.ETCD_BACKUP_S3_INSTANCE_METADATA=true", "extraEnvVars[0].name=HTTPS_PROXY",
+        "extraEnvVars[0].valueFrom.secretKeyRef.name=proxy")
+    jobs = [item for item in objects if "age-key" in json.dumps(item)]
+    assert [job["metadata"]["name"] for job in jobs] == [f"shop-etcd-{number}-restore" for number in range(3)]
+    pod = jobs[0]["spec"]["template"]["spec"]
+    assert pod["serviceAccountName"] == "shop-etcd"
+    assert {item["name"]: item.get("value") or item["valueFrom"] for item in pod["containers"][0]["env"]} == {
+        "ETCD_NAME": "shop-etcd-0", "ETCD_BACKUP_URL": "s3://bucket", "ETCD_BACKUP_S3_INSTANCE_METADATA": "true",
+        "HTTPS_PROXY": {"secretKeyRef": {"name": "proxy"}}}
 
 
 def test_compaction_is_that_of_the_packages_unless_it_is_set():
@@ -402,7 +419,7 @@ def test_api_server_accepts_it_and_the_hook_guards_it(server, tmp_path):
     assert secrets == [secrets[0]] * 2 and set(secrets[0]) == {"tls.crt", "tls.key", "ca.crt"}
     assert "would not start" in refusal("env.ETCD_HEARTBEAT_INTERVAL=often")
 
-    restore = [*EVERYTHING, "restore.from=/backups/a.db"]
+    restore = [*EVERYTHING, "restore.from=/backups/a.db.age", "restore.identitySecret=age"]
     succeeded(server.run_hook(render(*restore), account))
     run("install", RELEASE, values=[IMAGE, *restore])
     jobs = server.list("apis/batch/v1", "jobs")
@@ -559,6 +576,12 @@ def voters(node, **options):
         found = {member["name"]: member["ID"] for member in members if not member.get("isLearner")}
         return len(members) == len(found) == len(node.pods) and found
     return harness.eventually(complete, 60, "a voter for each pod", 0.5)
+
+
+def age_key():
+    """Returns the text of a new identity file, and its recipient."""
+    identity = succeeded(harness.run(["age-keygen"]))
+    return identity, re.search(r"age1\w+", identity)[0]
 
 
 def other_pod(node, arguments, claims):
@@ -721,20 +744,25 @@ def test_deleted_volume_with_tls_and_users(node, certificates):
 
 @pytest.mark.long
 def test_restore_and_restart_of_all_pods(node):
-    node.apply(render(PEERS, *BACKUPS, "replicaCount=1", "backup.interval=1s", "backup.retention=0"))
+    identity, recipient = age_key()
+    node.secrets["age"] = {"identity": identity}
+    node.apply(render(PEERS, *BACKUPS, "replicaCount=1", "backup.interval=1s", "backup.retention=0",
+                      f"backup.recipients={{{age_key()[1]},{recipient}}}"))
     bring_up(node, 0)
     # The startup probe of a chart with users would keep this member out of the service.
     assert node.pods[0].run("enable-users", "--check").returncode == 1
     etcdctl(node, 0, "put", "kept", "value")
 
     def backup_with_key():
-        for file in node.claim("backups").glob("etcd-*.db"):
-            if b"kept" in file.read_bytes():
-                return file
-    backup = harness.eventually(backup_with_key, 60, "a backup", 0.5)
+        drill = node.pods[0].run(
+            "sh", "-c", 'echo "$0" | etcd-swift snapshot restore --dry-run --identity-file /dev/stdin', identity)
+        return re.search(r"(/backups/\S+\.db\.age)\nv3 keys: +1\n", drill.stdout)
+    backup = harness.eventually(backup_with_key, 60, "a backup", 0.5)[1]
+    assert os.path.basename(backup) in succeeded(node.pods[0].run("etcd-swift", "snapshot", "list"))
     assert node.delete(0) == 0
     node.delete_claim(0)
-    for job in of_kind(render(PEERS, *BACKUPS, f"restore.from=/backups/{backup.name}", "hook.enabled=false"), "Job"):
+    restore = [f"restore.from={backup}", "restore.identitySecret=age"]
+    for job in of_kind(render(PEERS, *BACKUPS, *restore, "hook.enabled=false"), "Job"):
         assert node.run(job["spec"]["template"]).engine.wait(300) == 0
     node.apply(render(PEERS, *BACKUPS))
     bring_up(node, 0, 1, 2)

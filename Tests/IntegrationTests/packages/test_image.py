@@ -323,10 +323,14 @@ def test_compose(image, closing, tmp_path):
     assert names == set(machine.services)
     # Down removes containers, not volumes; the new ones have other addresses.
     assert machine.down() == dict.fromkeys(machine.services, 0)
-    for name in machine.volumes:
+    for name in machine.services:
         assert [found for found in (tmp_path / name).rglob("wal")], f"no data in volume {name}"
     # The same settings bring back a member that has lost its volume.
     shutil.rmtree(tmp_path / "infra2")
+    # Backups are off until their setting is uncommented.
+    assert not list((tmp_path / "backups").iterdir())
+    for service in machine.services.values():
+        service["environment"].update(re.findall(r"# (ETCD_BACKUP_URL): (.*)", path.read_text()))
     machine.up()
     for name in machine.services:
         machine.wait_healthy(name)
@@ -336,6 +340,7 @@ def test_compose(image, closing, tmp_path):
     put = machine.machine.run(
         "env", "ETCDCTL_API=3", "etcdctl", f"--endpoints={urls[1]}", "put", "again", "1")
     assert put.stdout == "OK\n", put
+    harness.eventually(lambda: list((tmp_path / "backups").glob("*.db")), 60, "a backup", 0.3)
     # Outside Swarm, the check asks the member.
     alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": 1}
     machine.machine.run("curl", "-s", f"{urls[0]}/v3/maintenance/alarm", "-d", json.dumps(alarm))

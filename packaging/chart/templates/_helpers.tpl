@@ -50,9 +50,9 @@ one domain, so the name of its secret depends on that. */}}
 {{- end -}}
 {{- end }}
 
-{{/* The cluster token of a restore, derived from the restore values. */}}
+{{/* The cluster token of a restore, derived from the values that determine the restored data. */}}
 {{- define "etcd-swift.restoreToken" -}}
-restored-{{ toJson .Values.restore | sha256sum | trunc 16 }}
+restored-{{ toJson (pick .Values.restore "from" "bumpRevision") | sha256sum | trunc 16 }}
 {{- end }}
 
 {{- define "etcd-swift.selector" -}}

@@ -54,6 +54,10 @@ ETCD_BACKUP_URL: {{ toJson .Values.backup.url }}
 ETCD_BACKUP_INTERVAL: {{ toJson .Values.backup.interval }}
 ETCD_BACKUP_RETENTION: {{ toJson .Values.backup.retention }}
 {{- end }}
+{{- /* Also without backup.url, because the URL may come from env. */}}
+{{- with .Values.backup.recipients }}
+ETCD_BACKUP_RECIPIENTS: {{ join "," . | quote }}
+{{- end }}
 {{- end }}
 
 {{/* The chart's variables merged with the user's, as JSON. Variables with valueFrom are left out. */}}
@@ -77,6 +81,35 @@ ETCD_BACKUP_RETENTION: {{ toJson .Values.backup.retention }}
 {{- fail "with this ETCD_INITIAL_CLUSTER_STATE, new pods would bootstrap a second cluster; delete it from the values, because the members bootstrap or join automatically" }}
 {{- end -}}
 {{ toJson $variables }}
+{{- end }}
+
+{{/* The `env` of a restore job: the user's variables, without the settings that only a member needs. Takes a
+list of the root context and the name of a pod. */}}
+{{- define "etcd-swift.restoreVariables" -}}
+{{- $values := (first .).Values }}
+{{- $given := deepCopy ($values.env | default dict) }}
+{{- $entries := list }}
+{{- range $values.extraEnvVars }}
+{{- if hasKey . "valueFrom" }}
+{{- $entries = append $entries . }}
+{{- $_ := unset $given .name }}
+{{- else }}
+{{- $_ := set $given .name (get . "value") }}
+{{- end }}
+{{- end }}
+{{- range $variable, $value := $given }}
+{{- $entries = append $entries (dict "name" $variable "value" (kindIs "string" $value | ternary $value (toJson $value))) }}
+{{- end -}}
+- {name: ETCD_NAME, value: {{ last . }}}
+{{- /* The restore applies ETCD_BACKUP_S3_… only to the bucket of ETCD_BACKUP_URL. */}}
+{{- with regexFind "^s3://[^/]+" $values.restore.from }}
+- {name: ETCD_BACKUP_URL, value: {{ quote . }}}
+{{- end }}
+{{- range $entries }}
+{{- if or (hasPrefix "ETCD_BACKUP_S3_" .name) (not (hasPrefix "ETCD_" .name)) }}
+- {{ toJson . }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{/* The arguments of a tool for a member's directories. Takes a list of the root context and the name of a

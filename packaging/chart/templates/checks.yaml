@@ -22,6 +22,9 @@
 {{- if and .Values.metrics.alerts (not .Values.metrics.serviceMonitor) }}
 {{- fail "metrics.alerts needs metrics.serviceMonitor" }}
 {{- end }}
+{{- if and (hasSuffix ".age" .Values.restore.from) (not .Values.restore.identitySecret) }}
+{{- fail "an encrypted backup needs restore.identitySecret; see kubernetes.md#restore-a-backup" }}
+{{- end }}
 {{- if and .Values.restore.from .Release.IsUpgrade }}
 {{- fail "restore.from is only for a new installation; to start the restored members, upgrade with --set restore.from=" }}
 {{- end }}

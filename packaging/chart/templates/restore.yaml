@@ -23,6 +23,10 @@ spec:
       containers:
         - name: restore
           {{- include "etcd-swift.memberContainer" $ | nindent 10 }}
+            {{- if $.Values.restore.identitySecret }}
+            - {name: restore-identity, mountPath: /etc/etcd-swift/restore, readOnly: true}
+            {{- end }}
+          env: {{- include "etcd-swift.restoreVariables" (list $ $pod) | nindent 12 }}
           args:
             - etcd-swift
             - snapshot
@@ -36,9 +40,19 @@ spec:
             - --initial-cluster-token={{ include "etcd-swift.restoreToken" $ }}
             - --bump-revision={{ int64 $.Values.restore.bumpRevision }}
             - --mark-compacted
+            {{- if $.Values.restore.identitySecret }}
+            - --identity-file=/etc/etcd-swift/restore/identity
+            {{- end }}
       volumes:
         - name: data
           persistentVolumeClaim: {claimName: data-{{ $pod }}}
         {{- include "etcd-swift.volumes" $ | nindent 8 }}
+        {{- with $.Values.restore.identitySecret }}
+        - name: restore-identity
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288  # 0440
+            items: [{key: identity, path: identity}]
+        {{- end }}
 {{- end }}
 {{- end }}
