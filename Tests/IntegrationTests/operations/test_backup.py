@@ -21,6 +21,8 @@ from v3_client import Client
 US = harness.OURS
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
 BUCKET = "backups"
+OBJECT_LOCK = b"""<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>
+    <Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>"""
 # moto reads hundreds of modules at its start and for its first request, which a busy machine makes very slow.
 STORE_SECONDS = 100
 
@@ -209,12 +211,15 @@ def s3(closing, tmp_path):
                      "AWS_ENDPOINT_URL": address}
 
 
-def test_s3(s3, start, closing):
-    """A missing bucket is reported. Large backups are sent in parts, old ones are removed."""
+def test_s3(s3, start, closing, tmp_path):
+    """A missing bucket is reported. Large backups are sent in parts, old ones are removed. The bucket
+    has Object Lock, and the member has the role of a web identity."""
     address, environment = s3
+    (tmp_path / "token").write_text("token of a service account\n")
     url = f"s3://{BUCKET}/etcd/test"
     member = start(
-        environment={**environment, "AWS_ENDPOINT_URL": ""},
+        environment={"AWS_ENDPOINT_URL_STS": address, "AWS_WEB_IDENTITY_TOKEN_FILE": str(tmp_path / "token"),
+                     "AWS_ROLE_ARN": "arn:aws:iam::123456789012:role/etcd"},
         flags=["--backup-url", url, "--backup-interval", "1s", "--backup-retention", "2",
                "--backup-s3-endpoint", address])
     with Client(member.client) as client:
@@ -225,7 +230,10 @@ def test_s3(s3, start, closing):
     failures = eventually(
         lambda: [json.loads(line) for line in member.log().splitlines() if "backup failed" in line], 30, "its message")
     assert "status 404: NoSuchBucket" in failures[0]["error"]
-    urllib.request.urlopen(urllib.request.Request(f"{address}/{BUCKET}", method="PUT"))
+    for query, body in (("", b""), ("?object-lock", OBJECT_LOCK)):
+        urllib.request.urlopen(urllib.request.Request(
+            f"{address}/{BUCKET}{query}", body, method="PUT",
+            headers={"x-amz-bucket-object-lock-enabled": "true", "Content-Type": "application/xml"}))
     first = eventually(lambda: listed(url, environment=environment)[0], 30, "a backup")[0][0]
     eventually(lambda: first not in [row[0] for row in listed(url, environment=environment)[0]],
                30, "the removal of the first backup")

@@ -72,6 +72,8 @@ def test_empty_start(start, closing, url, tmp_path):
     assert good <= names(url)
     assert "revision went back" in member.log() and metric(member, "revision_went_back") == 1
     assert diagnose("--endpoints", member.client)["revision-went-back"]["severity"] == "problem"
+    examples.run("backup-dismiss", {"file:///var/backups/etcd": url})
+    eventually(lambda: metric(member, "revision_went_back") == 0, 30, "the dismissal")
     member.kill()
     rows = listed(url)[0]
     assert len({row[4] for row in rows}) == 1, "the same cluster id"
@@ -80,7 +82,10 @@ def test_empty_start(start, closing, url, tmp_path):
     assert f"--line {line}" in rejection(url, tmp_path)
     assert "no backups of the line 0" in rejection(url, tmp_path, "--line", "0")
     assert content(restored(closing, url, "--line", line)) == expected
-    examples.run("backup-remove-line", {"file:///var/backups/etcd": url, "c6d2370f": line})
+    places = {"file:///var/backups/etcd": url, "c6d2370f": line}
+    examples.run("backup-remove-line", places, code=1)
+    assert good <= names(url)
+    examples.run("backup-remove-line", places, answer="y\n")
     assert names(url) == {row[0] for row in rows} - good
 
 
@@ -93,6 +98,7 @@ def test_second_cluster(start, url):
     await_backups(3, staging)
     await_backups(1, first)
     assert good <= names(url) and metric(first, "lost_total") == 0
+    assert metric(staging, "revision_went_back") == 1
     assert diagnose("--endpoints", first.client)["backups-of-others"]["severity"] == "note"
 
 
@@ -276,10 +282,12 @@ class Store(http.server.ThreadingHTTPServer):
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
-        def handle_request(self):
-            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        def response(self, body):
             name = urllib.parse.urlsplit(self.path).path.partition("/bucket")[2].lstrip("/")
-            status, body = self.server.respond(self.command, name, body, self.headers["Range"])
+            return self.server.respond(self.command, name, body, self.headers["Range"])
+
+        def handle_request(self):
+            status, body = self.response(self.rfile.read(int(self.headers.get("Content-Length", 0))))
             self.send_response(status)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
@@ -360,7 +368,7 @@ def test_store_full_of_an_old_line(start, closing):
     assert set(store.files) == old and int(advice[1]) == len(old) - 1
     wrong = harness.run([US, "snapshot", "remove", "s3://bucket", "--line", "0"], environment=environment)
     assert wrong.returncode == 1 and set(store.files) == old
-    harness.run([US, *advice[2].split()], environment=environment, check=True)
+    harness.run([US, *advice[2].split()], environment=environment, check=True, data="y\n")
     await_backups(1, member)
     assert old & set(store.files) == {max(old)}
 

@@ -429,8 +429,12 @@ def test_scheduled_backups(alone):
     alone.do_alone("backup-schedule")
     harness.eventually(lambda: "saved backup" in alone.log(200), 60, "a backup", pause=0.5)
     alone.do_alone("backup-list")
-    alone.do_alone("restore-stop")
-    alone.do_alone("restore-scheduled")
+    alone.do_alone("restore-stop-all")
+    alone.shell(f"rm -r {DATA}\n" + BLOCKS["restore-scheduled"].replace(" --identity-file backup.key", ""))
+    assert alone.shell(f"find {DATA} ! -user etcd-swift") == ""
+    alone.do_alone("restore-start-all")
+    harness.eventually(lambda: alone.attempt("etcd-swift healthcheck").returncode == 0, 60, "the start")
+    assert "is temporary" not in alone.log(400)
     assert "in the backup" in alone.shell("etcd-swift ctl get kept")
 
 

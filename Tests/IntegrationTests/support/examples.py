@@ -15,13 +15,14 @@ def compare(name, printed, places):
     documents.assert_shows(name, printed)
 
 
-def run(name, places=None, endpoint=None, code=0):
+def run(name, places=None, endpoint=None, code=0, environment=None, answer=""):
     """Runs the commands of a block, checks their exit code and their output, and returns the output."""
     commands, places = documents.NAMED[name].commands, places or {}
     for documented, real in places.items():
         commands = commands.replace(documented, str(real))
     script = f'exec 2>&1\netcd-swift() {{ {shlex.quote(str(harness.OURS))} "$@"; }}\n{commands}'
-    done = harness.run(["bash", "-ec", script], environment={"ETCDCTL_ENDPOINTS": endpoint} if endpoint else None)
+    environment = ({"ETCDCTL_ENDPOINTS": endpoint} if endpoint else {}) | (environment or {})
+    done = harness.run(["bash", "-ec", script], environment=environment, data=answer)
     assert done.returncode == code, done
     compare(name, done.stdout, places)
     return done.stdout

@@ -43,6 +43,11 @@ OURS = os.environ.get("ETCD_SWIFT_BINARY", str(ROOT / ".build/portable/etcd-swif
 IS_PORTABLE = os.path.exists(f"{OURS}.notices")
 # Selects the faults and inputs of the tests that draw them. scripts/soak.sh tries others.
 SEED = int(os.environ.get("ETCD_SWIFT_SEED", 1))
+# No test may find the credentials, the roles or the endpoints of the machine that runs it.
+for variable in [name for name in os.environ if name.startswith("AWS_")]:
+    del os.environ[variable]
+os.environ |= {"AWS_SHARED_CREDENTIALS_FILE": os.devnull, "AWS_CONFIG_FILE": os.devnull,
+               "AWS_ENDPOINT_URL_STS": "http://127.0.0.1:1", "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:1"}
 # Generous: everything here shares two slow cores with whatever else runs.
 READY_SECONDS = 40.0
 # Multiplies the limits of waits for what must happen. They end a test that hangs, and assert no speed.

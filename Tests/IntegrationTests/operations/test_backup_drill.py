@@ -1,0 +1,119 @@
+"""The disaster drill of the manual: encrypted backups, the loss of all members, and a restore with the same
+command for each of them."""
+
+import re
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+
+import examples
+import harness
+from harness import eventually
+from test_backup import US, content, listed, metric
+from test_backup_safety import backing_up, put
+from test_diagnose import diagnose
+from v3_reference import ETCDUTL35, HAVE35, WHY35
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
+
+
+def new_key(path):
+    """Creates a secret key, and returns its public key."""
+    return examples.run("backup-create-key", {"backup.key": path}).split()[-1]
+
+
+def configuration(member):
+    """Writes the member's flags as its configuration file, and returns the environment that names it."""
+    words, path = member.standard_flags() + member.flags, Path(member.directory, "conf")
+    path.write_text("".join(f'ETCD_{flag[2:].upper().replace("-", "_")}="{value}"\n'
+                            for flag, value in zip(words[::2], words[1::2])))
+    return {"ETCD_CONFIG_FILE": str(path)}
+
+
+def restore(member, *words):
+    return harness.run([US, "snapshot", "restore", *words], environment=configuration(member))
+
+
+def backup_of_five_keys(member, url):
+    """Writes five keys, and returns the row of a backup that has them."""
+    put(member, 5, "confidential")
+    return eventually(lambda: next((row for row in listed(url)[0] if row[2] == "6"), None), 30, "a backup")
+
+
+def test_total_loss(closing, tmp_path):
+    url, key = f"file://{tmp_path}/backups", tmp_path / "backup.key"
+    cluster = closing(harness.Cluster(3, flags=[*backing_up(url, "0"), "--backup-recipients", new_key(key)]))
+    first, *others = cluster.members
+    for member in cluster.members:
+        member.state = "auto"
+    cluster.start()
+    line = backup_of_five_keys(first, url)[5]
+    expected = content(first)
+    places = {"backup.key": key, "file:///var/backups/etcd": url, examples.DATA_DIR: first.data_dir,
+              **{f"https://10.0.0.{number}:2380": each.peer for number, each in enumerate(cluster.members, 1)}}
+    examples.run("backup-drill", places, environment=configuration(first))
+
+    for member in cluster.members:
+        member.kill()
+        shutil.rmtree(member.data_dir)
+        # The report must not wait for a member's next turn.
+        member.flags += ["--backup-interval", "1h"]
+    cluster.start()
+    for member in cluster.members:
+        eventually(lambda: f"snapshot restore --line {line} " in member.log(), 30, "the advice")
+    assert diagnose("--endpoints", first.client)["revision-went-back"]["severity"] == "problem"
+    assert "stop the member" in restore(first, "--line", line, "--move-aside", "--identity-file", key).stderr
+    assert "may be the only copy" in harness.run([US, "snapshot", "remove", url, "--line", line], data="").stderr
+
+    for member in cluster.members:
+        member.kill()
+    places["restore --move-aside"] = f"restore --line {line} --move-aside"
+    printed = examples.run("restore-scheduled", places, environment=configuration(first))
+    for member in others:
+        done = restore(member, *shlex.split(printed.splitlines()[-1])[3:])
+        assert done.stdout.splitlines()[-1:] == printed.splitlines()[-1:], done
+    for member in cluster.members:
+        member.flags += ["--backup-interval", "1s"]
+    cluster.start()
+    for member in cluster.members:
+        assert content(member) == expected
+        eventually(lambda: metric(member, "other_lines") > 0, 30, "a look into the store")
+        assert metric(member, "revision_went_back") == 0
+
+
+@pytest.mark.skipif(not HAVE35, reason=WHY35)
+def test_keys(start, tmp_path):
+    """Each recipient opens a backup, with our tools or with age and etcdutl. Nobody else does."""
+    url = f"file://{tmp_path}/backups"
+    key, spare, wrong = (tmp_path / name for name in ("key", "spare", "wrong"))
+    new_key(wrong)
+    member = start(flags=[*backing_up(url, "0"), "--backup-recipients", f"{new_key(key)},{new_key(spare)}"])
+    path = tmp_path / "backups" / backup_of_five_keys(member, url)[0]
+    expected = content(member)
+    assert b"confidential" not in path.read_bytes()
+    assert ("directory is temporary" in member.log()) or not re.match("(/var)?/tmp/", str(tmp_path))
+    for source in (path, f"file://{path}"):
+        put(member, 5, "mistake")
+        harness.run([US, "ctl", "undo", "key", "--prefix", "--from-backup", source, "--identity-file", spare,
+                     "--yes", "--endpoints", member.client], check=True)
+        assert {value for _, value, _ in content(member)} == {b"confidential"}
+    member.kill()
+    for files, result, code in (([], "unchanged", 0), ([wrong], "no-key", 1), ([wrong, key], "ok", 0)):
+        rows, done = listed(url, "--check", *(f"--identity-file={file}" for file in files))
+        assert ({row[-1] for row in rows}, done.returncode) == ({result}, code)
+
+    (tmp_path / "short").write_bytes(path.read_bytes()[:-512])
+    before = set(Path(member.data_dir).rglob("*"))
+    for words, error in (([], "give its secret key"), (["--identity-file", wrong], "no key of"),
+                         ([tmp_path / "short", "--identity-file", key], "truncated or changed")):
+        done = restore(member, "--move-aside", *words)
+        assert done.returncode == 1 and error in done.stderr and set(Path(member.data_dir).rglob("*")) == before
+
+    shutil.rmtree(member.data_dir)
+    examples.run("backup-decrypt", {"backup.key": key, "plain.db": tmp_path / "plain", "BACKUP.db.age": path})
+    harness.run([ETCDUTL35, "snapshot", "restore", tmp_path / "plain", "--data-dir", member.data_dir,
+                 "--name", member.name, "--initial-cluster", member.initial_cluster,
+                 "--initial-advertise-peer-urls", member.peer], check=True)
+    assert content(member.start().wait_ready()) == expected

@@ -1,0 +1,95 @@
+//  A restore with the member's own configuration: its members, its directories and its old data.
+
+import EtcdCommandLine
+import EtcdDataDirectory
+import EtcdMembership
+import Raft
+import RuntimeCore
+import RuntimePosix
+import TestSupport
+import Testing
+
+@testable import EtcdTools
+
+@Suite(.oneAtATime) struct MemberRestoreTests {
+    private let place = ToolDirectory()
+    private var directory: DataDirectory {
+        DataDirectory(root: "\(place.root)/new/data", walDirectory: "\(place.root)/wal")
+    }
+
+    private func url(_ name: Character) -> String { "http://127.0.0.\(name):2380" }
+
+    private func list(_ names: String) -> String {
+        names.map { "\($0)=\(url($0))" }.joined(separator: ",")
+    }
+
+    /// Each digit is a member. Member 1 is restored, and member 9 is a learner.
+    @Test(
+        "The members come from the configuration or the backup, unless these contradict each other",
+        arguments: [
+            ("123", "1239", "123"), (nil, "1239", "123"), ("123", "456", "123"), ("123", "", "123"),
+            (nil, "4", "1"), ("1", "123", nil), ("124", "123", nil), (nil, "456", nil),
+        ] as [(String?, String, String?)])
+    func members(configured: String?, saved: String, expected: String?) throws {
+        let saved = saved.map { Member(id: MemberID(1), peerURLs: [url($0)], isLearner: $0 == "9", name: "\($0)") }
+        var cluster = ConfiguredCluster(name: "1", peerURLs: url("1"), configuredList: configured.map(list))
+        #expect((try? cluster.resolve(saved: saved, token: "t"))?.list == expected.map(list))
+        cluster.givenList = list("71")
+        cluster.name = nil
+        let chosen = try cluster.resolve(saved: saved, token: "t")
+        #expect(chosen.list == list("71") && chosen.local.name == "1")
+    }
+
+    /// Restores a database with an environment file, which names a YAML file.
+    private func restore(keys: Int, _ flags: String...) async throws -> Int32 {
+        let source = "\(place.root)/\(keys).db"
+        try place.makeDatabase(source, keys: keys)
+        let yaml = "data-dir: \(directory.root)\nwal-dir: \(directory.wal)\nlog-level: wrong\n"
+        try place.files.write(Array(yaml.utf8), to: "\(place.root)/etcd.yml")
+        try place.files.write(Array("ETCD_CONFIG_FILE=\(place.root)/etcd.yml".utf8), to: "\(place.root)/conf")
+        return await RecoveryTools.run(
+            program: "etcd-swift",
+            arguments: ["snapshot", "restore", source, "--skip-hash-check", "--config-file", "\(place.root)/conf"] + flags)
+    }
+
+    private func entries() throws -> [[String]] { try [directory.root, directory.wal].map(place.files.list) }
+
+    @Test("Data is moved aside only when told to, and stays usable")
+    func moveAside() async throws {
+        #expect(try await restore(keys: 1, "--dry-run") == 0)
+        #expect(try place.files.info("\(place.root)/new") == nil)
+        try place.files.createDirectory("\(directory.wal)/lost+found", permissions: 0o700)
+        #expect(try await restore(keys: 2) == 0)
+        let before = try entries()
+        #expect(try await restore(keys: 3) == 1)
+        #expect(try await restore(keys: 4, "--move-aside", "--data-dir", "\(place.root)/other") == 0)
+        #expect(try entries() == before)
+
+        #expect(try await restore(keys: 5, "--move-aside") == 0)
+        let aside = try entries()[0][0]
+        let old = DataDirectory(root: "\(directory.root)/\(aside)", walDirectory: "\(directory.wal)/\(aside)")
+        for (data, keys) in [(old, 2), (directory, 5)] {
+            #expect(try SnapshotStatus(of: data.database).totalKeys == keys)
+            #expect(try DataDirectoryInspection(data).canStart)
+        }
+    }
+
+    @Test("A restore that fails after it has moved the data puts it back")
+    func lateFailure() async throws {
+        #expect(try await restore(keys: 1) == 0)
+        let before = try entries()
+        #expect(try await restore(keys: 2, "--move-aside", "--bump-revision", "\(Int64.max)", "--mark-compacted") == 1)
+        #expect(try entries() == before)
+        #expect(try SnapshotStatus(of: directory.database).totalKeys == 1)
+    }
+
+    @Test("The lock of a running member or of etcd stops a restore", arguments: ["", "/member/snap/db"])
+    func running(locked: String) async throws {
+        #expect(try await restore(keys: 1) == 0)
+        let file = try place.files.open(directory.root + locked, locked.isEmpty ? .read : .readWrite, permissions: 0o600)
+        defer { file.close() }
+        try file.lock()
+        #expect(try await restore(keys: 2, "--move-aside") == 1)
+        #expect(try entries()[0] == ["member"])
+    }
+}
