@@ -102,7 +102,8 @@ package struct BackupTask {
                 size: try BackupEncoder(opened, recipients: recipients).size,
                 corruption: try await opened.check()
             )
-        case .save(let name):
+        case .save(var name):
+            name.isEncrypted = !recipients.isEmpty
             guard let opened = image else { preconditionFailure("the database is not open") }
             let file = try await save(opened, as: name)
             image = nil

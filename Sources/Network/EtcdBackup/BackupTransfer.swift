@@ -28,8 +28,8 @@ package struct BackupImage: Sendable {
 /// The format of a backup file: a database followed by its SHA-256 digest, as `snapshot save` of
 /// etcd writes it, or the same in an age file.
 ///
-/// A member cannot read the digest in an encrypted backup. So the digest of the whole encrypted file
-/// is in a second file, `NAME.sha256`, in the format of `sha256sum`.
+/// A member cannot read the digest in an encrypted backup. So the digest of the whole encrypted
+/// file is in a second file, `NAME.sha256`, in the format of `sha256sum`.
 package enum BackupTransfer {
     /// The size of one part of an upload. S3 requires at least 5 MiB, and accepts up to 10 000
     /// parts.
@@ -73,7 +73,7 @@ struct BackupEncoder {
     mutating func next(_ count: Int) async throws -> [UInt8] {
         var part = pending
         part.reserveCapacity(count + 2 * Self.stepBytes)
-        var readingTime = Duration.zero
+        var resumeAt = ContinuousClock.now
         while part.count < count {
             let began = ContinuousClock.now
             let step = min(Self.stepBytes, image.size - offset)
@@ -81,15 +81,16 @@ struct BackupEncoder {
             databaseHash.update(data: bytes)
             // A database has whole sectors, so a short step has room for the whole digest.
             if step < Self.stepBytes { bytes += Array(databaseHash.finalize()) }
-            readingTime += began.duration(to: .now)
+            resumeAt += began.duration(to: .now) * 2
             if let age { try age.seal(bytes, at: offset, into: &part) } else { part += bytes }
             offset += step
         }
         pending = Array(part[count...])
         part.removeLast(pending.count)
         if age != nil { ciphertextHash.update(data: part) }
-        // Pausing for as long as the reading took leaves half of the disk's time to clients.
-        try await Task.sleep(for: readingTime)
+        // Pausing for as long as the reading took leaves half of the disk's time to clients. The
+        // time of the encryption counts as a part of that pause.
+        try await Task.sleep(until: resumeAt)
         return part
     }
 }
@@ -104,8 +105,7 @@ extension BackupStore {
         progress: (_ step: String, _ bytes: Int) -> Void = { _, _ in }
     ) async throws -> StoredFile {
         var encoder = try BackupEncoder(image, recipients: recipients)
-        var name = name
-        name.isEncrypted = !recipients.isEmpty
+        precondition(name.isEncrypted != recipients.isEmpty, "the name must show the encryption")
         let file = StoredFile(name: name.description, size: encoder.size)
         var hasWritten = false
         do {
@@ -240,7 +240,8 @@ extension BackupStore {
 extension StoredFile {
     /// Whether the name says that the file is encrypted.
     fileprivate var isEncrypted: Bool { name.hasSuffix(BackupName.encryptedSuffix) }
-    fileprivate var digestName: String { "\(name).sha256" }
+    /// The name of the file with the digest of an encrypted backup.
+    package var digestName: String { "\(name).sha256" }
 }
 
 extension Sequence<UInt8> {

@@ -25,15 +25,16 @@ package struct DataLossReport: Sendable, Hashable {
     }
 
     package func dismiss(in store: any BackupStore) async throws(BackupError) {
-        try await store.write(dismissalName, text: "An operator has dismissed \(fileName).\n")
+        try await store.write(dismissalName, text: "\(fileName) is dismissed.\n")
     }
 }
 
-/// Opens the `DataLossReport` of a member's cluster, and notices its dismissal. It never restores or
-/// deletes anything. Use it from one task only.
+/// Opens the `DataLossReport` of a member's cluster, and notices its dismissal. It never restores
+/// or deletes anything. Use it from one task only.
 ///
-/// A cluster is reported if it has bootstrapped empty beside the backups of another line, as members
-/// do that have all lost their data, or if `BackupProcedure` finds that its revision went back.
+/// A cluster is reported if it has bootstrapped empty beside the backups of another line, as
+/// members do that have all lost their data, or if `BackupProcedure` finds that its revision went
+/// back.
 package struct DataLossWatch: Sendable {
     private let store: any BackupStore
     private let metrics: BackupMetrics
@@ -41,8 +42,11 @@ package struct DataLossWatch: Sendable {
     private let lineage: @Sendable () async throws -> BackupLineage
     /// The Unix time before which this process has made no backup.
     private let startSeconds: Int
-    /// Whether the cluster was empty and had no backup at `startSeconds`; `nil` until that is known.
+    /// Whether the cluster was empty and had no backup at `startSeconds`; `nil` until that is
+    /// known.
     private var isNewCluster: Bool?
+    /// The value of `metrics.otherLines` at the last update.
+    private var otherLines = 0
 
     /// Create it before the member's first backup.
     package init(
@@ -57,41 +61,48 @@ package struct DataLossWatch: Sendable {
     }
 
     /// Updates the report. Call it every few seconds, also after an error. After its first success,
-    /// it uses the store only while a loss is reported.
+    /// it uses the store only while a loss is reported, or if the other lines have changed.
     package mutating func update() async throws {
-        guard isNewCluster == nil || metrics.reportsLoss else { return }
+        let lineCount = metrics.otherLines
+        guard isNewCluster == nil || metrics.reportsLoss || lineCount != otherLines else { return }
         let files = try await store.files()
         let lineage = try await lineage()
-        let backups = files.compactMap { StoredBackup($0)?.name }
-        let isNew =
-            isNewCluster
-            ?? (lineage.beganEmpty
-                && !backups.contains {
-                    $0.line == lineage.line && CivilDate($0.time).unixSeconds < startSeconds
-                })
-        isNewCluster = isNew
+        otherLines = lineCount
+        let backups = files.compactMap { BackupName($0.name) }
+        let earlier = backups.filter { CivilDate($0.time).unixSeconds < startSeconds }.map(\.line)
+        // Lines that appear later count only if they are older, as after a late mount of the store.
+        let followsOthers = isNewCluster == nil || earlier.contains { $0 != lineage.line }
+        isNewCluster = isNewCluster ?? (lineage.beganEmpty && !earlier.contains(lineage.line))
+
         let report = DataLossReport(line: lineage.line)
-        if files.contains(where: { $0.name == report.dismissalName }) {
-            return metrics.lossReport = .dismissed
-        }
         let reported = DataLossReport.open(in: files).map(\.line)
-        let others = backups.filter { $0.line != lineage.line }
-        // After two losses in a row, the newest backups are those of another empty cluster.
-        guard isNew || reported.contains(lineage.line) || metrics.reportsLoss,
-            let newest = others.last(where: { !reported.contains($0.line) }) ?? others.last
-        else { return metrics.lossReport = .absent }
-        if metrics.lossReport != .open {
-            logger.error(
-                "this cluster lacks the data of earlier backups",
-                metadata: [
-                    "url": "\(store.url)/\(newest)", "see": "troubleshooting.md#revision-went-back",
-                    "recommended": .string(
-                        "if all members have lost their data, stop them, and run etcd-swift "
-                            + "snapshot restore --line \(newest.line) --move-aside"),
-                ])
+        let others = Set(backups.map(\.line)).subtracting([lineage.line])
+        if files.contains(where: { $0.name == report.dismissalName }) {
+            metrics.lossReport = .dismissed
+        } else if others.isEmpty {
+            // An open report would mark this line as the wrong one after the next loss.
+            if reported.contains(lineage.line) { try await report.dismiss(in: store) }
+            metrics.lossReport = .absent
+        } else if reported.contains(lineage.line) {
+            raise(candidates: others.subtracting(reported))
+        } else if isNewCluster == true && followsOthers || metrics.reportsLoss {
+            raise(candidates: others.subtracting(reported))
+            try await store.write(report.fileName, text: "This line lacks the data of another.\n")
         }
+    }
+
+    /// - Parameter candidates: the lines that may have the lost data.
+    private func raise(candidates: Set<String>) {
+        if metrics.lossReport == .open { return }
         metrics.lossReport = .open
-        if reported.contains(lineage.line) { return }
-        try await store.write(report.fileName, text: "This line lacks the data of \(newest).\n")
+        let choice = candidates.count == 1 ? "--line \(candidates.joined()) " : ""
+        logger.error(
+            "this cluster lacks the data of earlier backups",
+            metadata: [
+                "url": "\(store.url)", "see": "troubleshooting.md#revision-went-back",
+                "recommended": .string(
+                    "if all members have lost their data, stop them, and run etcd-swift snapshot "
+                        + "restore \(choice)--move-aside"),
+            ])
     }
 }

@@ -36,6 +36,9 @@ package final class BackupMetrics: Sendable {
 
     func update(_ body: (inout Values) -> Void) { values.withLock { body(&$0) } }
 
+    /// The number of other backup lines at this member's last turn.
+    package var otherLines: Int { values.withLock { $0.otherLines } }
+
     package var lossReport: LossReport {
         get { values.withLock { $0.lossReport } }
         set { update { $0.lossReport = newValue } }

@@ -17,18 +17,19 @@ struct Ownership {
     private let user: uid_t
     private let group: gid_t
 
-    /// Returns the owner for a restored data directory. It is the first of these that is not root:
-    /// the directory's owner, the user of the package whose configuration `file` is, and the owner of
-    /// the parent of a missing directory. Returns `nil` unless this process runs as root.
-    static func ofMember(in root: String, configuredBy file: String?) -> Ownership? {
+    /// Returns the owner for a restored data directory: the first candidate that is not root, who
+    /// owns every new disk. Returns `nil` unless this process runs as root.
+    ///
+    /// - Parameter file: the member's configuration file, which shows its package.
+    static func ofMember(in directory: DataDirectory, configuredBy file: String?) -> Ownership? {
         guard geteuid() == 0 else { return nil }
-        let current = Ownership(of: root)
-        let packaged = packages.first { file?.hasPrefix($0.key) == true }.flatMap {
-            Ownership(user: $0.value)
-        }
-        return [current, packaged, current ?? Ownership(of: parentPath(of: root))].compactMap(
-            \.self
-        ).first { $0.user != 0 }
+        let serviceUser = packages.first { file?.hasPrefix($0.key) == true }?.value
+        let current = Ownership(of: directory.root)
+        var candidates = [
+            current, Ownership(of: directory.member), serviceUser.flatMap(Ownership.init(user:)),
+        ]
+        if current == nil { candidates.append(Ownership(of: parentPath(of: directory.root))) }
+        return candidates.compactMap(\.self).first { $0.user != 0 }
     }
 
     private init?(user name: String) {

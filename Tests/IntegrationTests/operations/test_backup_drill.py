@@ -64,6 +64,9 @@ def test_total_loss(closing, tmp_path):
     for member in cluster.members:
         eventually(lambda: f"snapshot restore --line {line} " in member.log(), 30, "the advice")
     assert diagnose("--endpoints", first.client)["revision-went-back"]["severity"] == "problem"
+    eventually(lambda: listed(url)[0][-1][5] != line, 30, "a backup of the empty cluster")
+    assert "v3 keys:  5" in restore(first, "--dry-run", "--identity-file", key).stdout
+    assert restore(first, "--move-aside").stderr.count("LACKS THE DATA") == 1
     assert "stop the member" in restore(first, "--line", line, "--move-aside", "--identity-file", key).stderr
     assert "may be the only copy" in harness.run([US, "snapshot", "remove", url, "--line", line], data="").stderr
 
@@ -113,6 +116,7 @@ def test_keys(start, tmp_path):
 
     shutil.rmtree(member.data_dir)
     examples.run("backup-decrypt", {"backup.key": key, "plain.db": tmp_path / "plain", "BACKUP.db.age": path})
+    assert "key was not tested" in restore(member, tmp_path / "plain", "--dry-run", "--identity-file", wrong).stderr
     harness.run([ETCDUTL35, "snapshot", "restore", tmp_path / "plain", "--data-dir", member.data_dir,
                  "--name", member.name, "--initial-cluster", member.initial_cluster,
                  "--initial-advertise-peer-urls", member.peer], check=True)

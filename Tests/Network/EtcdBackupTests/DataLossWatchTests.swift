@@ -33,6 +33,8 @@ import Testing
         var watch = DataLossWatch(store: store, metrics: metrics, clock: clock, logger: log.logger)
         { lineage }
         return {
+            let others = Set(try await store.backups().map(\.name.line)).subtracting([lineage.line])
+            metrics.update { $0.otherLines = others.count }
             try await watch.update()
             return metrics.reportsLoss
         }
@@ -64,6 +66,18 @@ import Testing
         #expect(try await !start(line: 1)())
         #expect(try await !start(line: 3, beganEmpty: false)())
         #expect(try await store.files().count == 2)
+    }
+
+    @Test("Older backups that appear late are reported, and their deletion closes the report")
+    func lateBackups() async throws {
+        let old = "\(lineage(1).name(at: clock.now().wall.advanced(bySeconds: -1), process: 1))"
+        let reports = start(line: 2)
+        #expect(try await !reports())
+        try await store.write(old, text: "-")
+        #expect(try await reports())
+        try await store.remove(old)
+        #expect(try await !reports())
+        #expect(try await DataLossReport.open(in: store.files()).isEmpty)
     }
 
     @Test("After two losses in a row, the advice still names the line with the data")

@@ -48,7 +48,7 @@ enum TestKeys {
         try await store.save(
             BackupImage(
                 size: database.count, read: { Array(database[$0..<$0 + $1]) }, check: { [] }),
-            as: try #require(BackupName("etcd-20260101T000000Z-1-1-1-1-1.db")),
+            as: try #require(BackupName("etcd-20260101T000000Z-1-1-1-1-1.db.age")),
             recipients: TestKeys.recipients([0]))
     }
 
@@ -94,7 +94,7 @@ enum TestKeys {
     }
 
     @Test(
-        "A database returns unchanged, also if only the encryption or the digest needs a second part",
+        "A database returns unchanged, also around the boundary of a part",
         arguments: [512, BackupTransfer.partBytes - 512, BackupTransfer.partBytes])
     func parts(size: Int) async throws {
         let database = content(size)

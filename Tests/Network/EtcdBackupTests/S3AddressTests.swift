@@ -39,13 +39,13 @@ import Testing
     }
 
     @Test(
-        "A refusal of the path style changes only the style auto, and only once",
+        "A refusal of the path style changes only the style auto",
         arguments: S3Settings.AddressingStyle.allCases)
     func refusal(style: S3Settings.AddressingStyle) {
         var address = S3Address(endpoint: "http://store", bucket: "b", style: style)
-        let changes = ["AccessDenied", "PathStyleDomainForbidden", "PathStyleDomainForbidden"]
-            .map { address.adapt(toErrorCode: $0) }
-        #expect(changes == [false, style == .auto, false])
+        address.adapt(toErrorCode: "AccessDenied")
+        #expect(url(address) == (style == .virtual ? "http://b.store/k" : "http://store/b/k"))
+        address.adapt(toErrorCode: "PathStyleDomainForbidden")
         #expect(url(address) == (style == .path ? "http://store/b/k" : "http://b.store/k"))
     }
 }

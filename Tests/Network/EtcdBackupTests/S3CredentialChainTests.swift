@@ -127,6 +127,8 @@ private final class RoleServers: Sendable {
         arguments: [
             ([:], "--backup-s3-instance-metadata"),
             (["AWS_EC2_METADATA_DISABLED": "True"], "forbids"),
+            (["AWS_ACCESS_KEY_ID": "id"], "AWS_SECRET_ACCESS_KEY is not"),
+            (["AWS_SHARED_CREDENTIALS_FILE": "/"], "cannot read"),
             (["AWS_PROFILE": "typo"], "the profile [typo]"),
             (["AWS_WEB_IDENTITY_TOKEN_FILE": "/no/token"], "AWS_ROLE_ARN"),
             (["AWS_WEB_IDENTITY_TOKEN_FILE": "/no/token", "AWS_ROLE_ARN": "r"], "/no/token"),

@@ -267,7 +267,7 @@ private let faults: [Fault] = [
         $0.setMetrics(0, "etcd_swift_backup_interval_seconds 60")
     },
     Fault("revision-went-back", .problem, "is 1 on a") { $0.setBackups(0, "revision_went_back 1") },
-    Fault("backup-keys-differ", .warning, "no encryption on b; keys with the hash 7 on a") {
+    Fault("backup-keys-differ", .warning, "no encryption on b; one set of keys on a") {
         $0.setBackups(0, "recipients_hash 7")
         $0.setBackups(1)
     },

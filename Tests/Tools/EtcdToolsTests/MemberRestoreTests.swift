@@ -3,6 +3,7 @@
 import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMembership
+import Glibc
 import Raft
 import RuntimeCore
 import RuntimePosix
@@ -31,8 +32,11 @@ import Testing
             (nil, "4", "1"), ("1", "123", nil), ("124", "123", nil), (nil, "456", nil),
         ] as [(String?, String, String?)])
     func members(configured: String?, saved: String, expected: String?) throws {
-        let saved = saved.map { Member(id: MemberID(1), peerURLs: [url($0)], isLearner: $0 == "9", name: "\($0)") }
-        var cluster = ConfiguredCluster(name: "1", peerURLs: url("1"), configuredList: configured.map(list))
+        let saved = saved.map {
+            Member(id: MemberID(1), peerURLs: [url($0)], isLearner: $0 == "9", name: "\($0)")
+        }
+        var cluster = ConfiguredCluster(
+            name: "1", peerURLs: url("1"), configuredList: configured.map(list))
         #expect((try? cluster.resolve(saved: saved, token: "t"))?.list == expected.map(list))
         cluster.givenList = list("71")
         cluster.name = nil
@@ -46,13 +50,19 @@ import Testing
         try place.makeDatabase(source, keys: keys)
         let yaml = "data-dir: \(directory.root)\nwal-dir: \(directory.wal)\nlog-level: wrong\n"
         try place.files.write(Array(yaml.utf8), to: "\(place.root)/etcd.yml")
-        try place.files.write(Array("ETCD_CONFIG_FILE=\(place.root)/etcd.yml".utf8), to: "\(place.root)/conf")
+        try place.files.write(
+            Array("ETCD_CONFIG_FILE=\(place.root)/etcd.yml".utf8), to: "\(place.root)/conf")
         return await RecoveryTools.run(
             program: "etcd-swift",
-            arguments: ["snapshot", "restore", source, "--skip-hash-check", "--config-file", "\(place.root)/conf"] + flags)
+            arguments: [
+                "snapshot", "restore", source, "--skip-hash-check", "--config-file",
+                "\(place.root)/conf",
+            ] + flags)
     }
 
-    private func entries() throws -> [[String]] { try [directory.root, directory.wal].map(place.files.list) }
+    private func entries() throws -> [[String]] {
+        try [directory.root, directory.wal].map(place.files.list)
+    }
 
     @Test("Data is moved aside only when told to, and stays usable")
     func moveAside() async throws {
@@ -62,12 +72,16 @@ import Testing
         #expect(try await restore(keys: 2) == 0)
         let before = try entries()
         #expect(try await restore(keys: 3) == 1)
-        #expect(try await restore(keys: 4, "--move-aside", "--data-dir", "\(place.root)/other") == 0)
+        #expect(
+            try await restore(keys: 4, "--move-aside", "--data-dir", "\(place.root)/other") == 0)
         #expect(try entries() == before)
 
+        #expect(symlink("\(place.root)/1.db", RestoreTarget(directory).download) == 0)
         #expect(try await restore(keys: 5, "--move-aside") == 0)
+        #expect(try SnapshotStatus(of: "\(place.root)/1.db").totalKeys == 1, "no link is followed")
         let aside = try entries()[0][0]
-        let old = DataDirectory(root: "\(directory.root)/\(aside)", walDirectory: "\(directory.wal)/\(aside)")
+        let old = DataDirectory(
+            root: "\(directory.root)/\(aside)", walDirectory: "\(directory.wal)/\(aside)")
         for (data, keys) in [(old, 2), (directory, 5)] {
             #expect(try SnapshotStatus(of: data.database).totalKeys == keys)
             #expect(try DataDirectoryInspection(data).canStart)
@@ -78,15 +92,21 @@ import Testing
     func lateFailure() async throws {
         #expect(try await restore(keys: 1) == 0)
         let before = try entries()
-        #expect(try await restore(keys: 2, "--move-aside", "--bump-revision", "\(Int64.max)", "--mark-compacted") == 1)
+        #expect(
+            try await restore(
+                keys: 2, "--move-aside", "--bump-revision", "\(Int64.max)", "--mark-compacted") == 1
+        )
         #expect(try entries() == before)
         #expect(try SnapshotStatus(of: directory.database).totalKeys == 1)
     }
 
-    @Test("The lock of a running member or of etcd stops a restore", arguments: ["", "/member/snap/db"])
+    @Test(
+        "The lock of a running member or of etcd stops a restore",
+        arguments: ["", "/member/snap/db", "/../../wal/0000000000000000-0000000000000000.wal"])
     func running(locked: String) async throws {
         #expect(try await restore(keys: 1) == 0)
-        let file = try place.files.open(directory.root + locked, locked.isEmpty ? .read : .readWrite, permissions: 0o600)
+        let file = try place.files.open(
+            directory.root + locked, locked.isEmpty ? .read : .readWrite, permissions: 0o600)
         defer { file.close() }
         try file.lock()
         #expect(try await restore(keys: 2, "--move-aside") == 1)

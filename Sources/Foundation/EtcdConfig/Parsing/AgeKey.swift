@@ -19,8 +19,8 @@ package struct AgeKey: Sendable, Hashable {
         }
     }
 
-    /// Parses a file of `age-keygen`: one secret key on each line, and comments. Errors do not quote
-    /// the file.
+    /// Parses a file of `age-keygen`: one secret key on each line, and comments. Errors do not
+    /// quote the file.
     package static func identities(in file: String) throws(ValueError) -> [AgeKey] {
         let lines = file.split(whereSeparator: \.isNewline).map(\.trimmingBlanks)
             .filter { !$0.isEmpty && !$0.hasPrefix("#") }

@@ -27,7 +27,14 @@ package struct MemberSettings: Sendable {
         let text = String(decoding: content, as: UTF8.self)
         if KeyValueFile.recognizes(text) == true {
             let entries = KeyValueFile(text).entries.filter { !$0.value.isEmpty }
-            variables.merge(entries.map { ($0.key, $0.value) }) { given, _ in given }
+            // The shell's AWS variables may be for another account. A setting in the environment
+            // overrides the file, as it does for a member.
+            if entries.contains(where: { $0.key == "AWS_ACCESS_KEY_ID" }) {
+                variables["AWS_SESSION_TOKEN"] = nil
+            }
+            for entry in entries where entry.key.hasPrefix("AWS_") || variables[entry.key] == nil {
+                variables[entry.key] = entry.value
+            }
         }
         variables["ETCD_CONFIG_FILE"] = variables["ETCD_CONFIG_FILE"] ?? file
         var sources = SettingSources(arguments: MemberArguments([]), environment: variables)

@@ -14,8 +14,8 @@ package enum DirectoryAccess {
     {
         do throws(FileError) {
             try files.createDirectory(directory.root, permissions: 0o700)
-            // This shared lock lasts until the process ends. It only shows `snapshot restore` that a
-            // member is running, even if it has no files yet.
+            // This shared lock lasts until the process ends. It only shows `snapshot restore` that
+            // a member is running, even if it has no files yet.
             flock(open(directory.root, O_RDONLY | O_CLOEXEC), LOCK_SH | LOCK_NB)
             if let info = try files.info(directory.root), info.permissions & 0o077 != 0 {
                 logger.warning(

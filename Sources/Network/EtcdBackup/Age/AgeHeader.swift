@@ -3,8 +3,8 @@
 import EtcdBackupPolicy
 import FoundationEssentials
 
-/// The text at the start of an age file: a version, one stanza for each recipient, and a MAC. It has
-/// only one valid encoding, so `bytes` returns exactly what was parsed.
+/// The text at the start of an age file: a version, one stanza for each recipient, and a MAC. It
+/// has only one valid encoding, so `bytes` returns exactly what was parsed.
 struct AgeHeader {
     /// The file key, wrapped for one recipient.
     struct Stanza {

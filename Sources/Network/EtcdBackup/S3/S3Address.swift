@@ -45,11 +45,8 @@ struct S3Address: Sendable {
     }
 
     /// Changes the style `auto` to the virtual-hosted one if the store's error code asks for that.
-    /// Returns whether the style has changed.
-    mutating func adapt(toErrorCode code: String) -> Bool {
-        guard style == .auto, Self.refusals.contains(code) else { return false }
-        style = .virtual
-        return true
+    mutating func adapt(toErrorCode code: String) {
+        if style == .auto, Self.refusals.contains(code) { style = .virtual }
     }
 
     /// Returns the URL of a service of AWS, such as `s3` or `sts`.

@@ -189,7 +189,8 @@ final class S3Bucket: BackupStore {
                     request.method == "POST" && String(buffer: response.body).contains("<Error>")
                 if response.status < 300, !isLate { return response }
                 let code = String(buffer: response.body).xmlElement("Code") ?? ""
-                if address.withLock({ $0.adapt(toErrorCode: code) }) { continue }
+                address.withLock { $0.adapt(toErrorCode: code) }
+                if address.withLock({ $0.origin }) != signed.origin { continue }
                 // Amazon has no quotas; MinIO and Ceph report them in these ways.
                 let isFull = response.status == 507 || code.hasSuffix("QuotaExceeded")
                 failure = BackupError(

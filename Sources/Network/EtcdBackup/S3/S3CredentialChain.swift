@@ -52,24 +52,24 @@ actor S3CredentialChain {
     /// a restart.
     func current() async throws(BackupError) -> S3Credentials {
         let file = settings.credentialsFile
-        if file.isEmpty,
-            let credentials = S3Credentials(
-                accessKey: environment["AWS_ACCESS_KEY_ID"],
-                secretKey: environment["AWS_SECRET_ACCESS_KEY"],
-                sessionToken: environment["AWS_SESSION_TOKEN"])
-        {
+        if file.isEmpty, let accessKey = environment["AWS_ACCESS_KEY_ID"] {
+            guard
+                let credentials = S3Credentials(
+                    accessKey: accessKey, secretKey: environment["AWS_SECRET_ACCESS_KEY"],
+                    sessionToken: environment["AWS_SESSION_TOKEN"])
+            else { throw BackupError("AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not") }
             return credentials
         }
         let profile = try S3Profile(credentialsFile: file, environment)
-        if let credentials = profile.credentials { return credentials }
+        if let credentials = profile.credentials, profile["role_arn"] == nil { return credentials }
         let isRequired =
             !file.isEmpty || environment["AWS_PROFILE"] != nil && profile.isEmpty
             || ["role_arn", "credential_process", "sso_role_name"].contains { profile[$0] != nil }
         if isRequired, profile["web_identity_token_file"] == nil {
             throw BackupError(
                 "the profile [\(profile.name)] of \(file.isEmpty ? "the shared AWS files" : file) "
-                    + "has no aws_access_key_id and aws_secret_access_key, and no "
-                    + "web_identity_token_file; other kinds of profiles are not supported")
+                    + "must have either aws_access_key_id and aws_secret_access_key, or role_arn "
+                    + "and web_identity_token_file")
         }
         return try await credentialsOfRole(profile)
     }

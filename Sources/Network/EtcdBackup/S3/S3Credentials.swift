@@ -28,20 +28,23 @@ struct S3Profile {
 
     /// Reads the profile from both files.
     ///
-    /// - Throws: only if `credentialsFile` is not empty and cannot be read. The other files are
-    ///   optional.
+    /// - Throws: if a file that a setting or a variable names cannot be read. As in AWS's SDKs,
+    ///   that of a variable may be missing.
     init(credentialsFile: String, _ environment: [String: String]) throws(BackupError) {
         name = environment["AWS_PROFILE"] ?? "default"
-        func read(_ variable: String, otherwise name: String) -> [UInt8] {
-            let path = environment[variable] ?? environment["HOME"].map { "\($0)/.aws/\(name)" }
-            return path.flatMap { try? PosixFileSystem().readToEnd($0) } ?? []
+        let files = PosixFileSystem()
+        func read(_ variable: String, otherwise name: String) throws -> [UInt8] {
+            if let path = environment[variable] {
+                return try files.info(path) == nil ? [] : files.readToEnd(path)
+            }
+            return environment["HOME"].flatMap { try? files.readToEnd("\($0)/.aws/\(name)") } ?? []
         }
-        add(read("AWS_CONFIG_FILE", otherwise: "config"))
         do {
+            add(try read("AWS_CONFIG_FILE", otherwise: "config"))
             add(
-                credentialsFile.isEmpty
+                try credentialsFile.isEmpty
                     ? read("AWS_SHARED_CREDENTIALS_FILE", otherwise: "credentials")
-                    : try PosixFileSystem().readToEnd(credentialsFile))
+                    : files.readToEnd(credentialsFile))
         } catch {
             throw BackupError("cannot read the credentials for the S3 store: \(error)")
         }

@@ -45,13 +45,14 @@ extension Diagnosis {
         ]
     }
 
-    /// Reports voters that encrypt to different keys. Any voter may make the next backup, so one that
-    /// was forgotten in a change of keys writes backups with the old key, or without encryption.
+    /// Reports voters that encrypt to different keys. Any voter may make the next backup, so one
+    /// that was forgotten in a change of keys writes backups with the old key, or without
+    /// encryption.
     static let backupRecipients: Rule = { measured in
         let groups = Dictionary(grouping: backupVoters(measured)) { $0.backup("recipients_hash") }
         guard groups.count > 1 else { return [] }
         let evidence = groups.sorted { $0.key < $1.key }.map { hash, members in
-            "\(hash == 0 ? "no encryption" : "keys with the hash \(Int(hash))") on \(names(members))"
+            "\(hash == 0 ? "no encryption" : "one set of keys") on \(names(members))"
         }
         return [
             Finding(

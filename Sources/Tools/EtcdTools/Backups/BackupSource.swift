@@ -51,8 +51,10 @@ struct BackupSource {
         var keys: [AgeKey] = []
         for path in invocation.list("identity-file") where invocation.isGiven("identity-file") {
             do {
-                let text = String(decoding: try PosixFileSystem().readToEnd(path), as: UTF8.self)
-                keys += try AgeKey.identities(in: text)
+                // A pipe of another user, as in a container, cannot be opened again.
+                let bytes =
+                    path == "/dev/stdin" ? ToolInput.all() : try PosixFileSystem().readToEnd(path)
+                keys += try AgeKey.identities(in: String(decoding: bytes, as: UTF8.self))
             } catch {
                 let reason = (error as? FileError)?.reason ?? "\(error)"
                 throw ToolError("--identity-file \(Secrets.hidingAgeKeys(in: path)): \(reason)")
@@ -86,7 +88,15 @@ struct BackupSource {
             store = try access.store(at: url)
             let files = try await store.files()
             names = files.compactMap { BackupName($0.name) }
-            let line = try Self.line(invocation.text("line"), of: files, in: url)
+            var id = invocation.text("line")
+            // A drill changes nothing, and must go on working when a restore has added a line.
+            if id.isEmpty, invocation.isOn("dry-run"), Set(names.map(\.line)).count > 1 {
+                let reported = DataLossReport.open(in: files).map(\.line)
+                id = names.last { !reported.contains($0.line) }?.line ?? ""
+                ToolOutput.note(
+                    "checking one of several backup lines; a restore needs --line", ["line": id])
+            }
+            let line = try Self.line(id, of: files, in: url)
             guard let backup = try Self.select(time, from: line) else {
                 throw ToolError("the oldest backup in \(url) is \(line.backups[0].name)")
             }

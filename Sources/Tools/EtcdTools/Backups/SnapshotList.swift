@@ -77,7 +77,9 @@ enum SnapshotList {
         let progress = ProgressLine("checking \(backup.file.name)")
         defer { progress.finish() }
         do throws(BackupError) {
-            if backup.name.isEncrypted, identities.isEmpty {
+            if identities.isEmpty, backup.name.isEncrypted,
+                try await !store.list(prefix: backup.file.digestName).isEmpty
+            {
                 try await store.check(backup.file) {
                     progress.advance(to: $0, of: backup.file.size)
                 }

@@ -16,10 +16,10 @@ struct StoreAccess {
     /// The configuration of `--config-file`. Without that flag, that of this machine's member if it
     /// has a backup URL.
     private(set) var member: MemberSettings?
+    /// Why this machine's configuration cannot be read. It stops only commands that need it.
+    private(set) var problem: ToolError?
 
-    /// - Parameter needsMember: whether a broken configuration of this machine's member is an
-    ///   error. It always is for a command without an argument.
-    init(_ invocation: ToolInvocation, needsMember: Bool = false) throws(ToolError) {
+    init(_ invocation: ToolInvocation) throws(ToolError) {
         self.invocation = invocation
         let given = invocation.values("config-file").last
         // Under this name, the program behaves as etcd's tool, which reads no configuration.
@@ -39,27 +39,29 @@ struct StoreAccess {
                     container: isHost ? nil : MountedFiles()))
             if given != nil || found["backup-url"] != nil { member = found }
         } catch {
-            guard needsMember || given != nil || invocation.arguments.isEmpty else { return }
-            throw ToolError("cannot use the member's configuration: \(error)")
+            problem = ToolError("cannot use the member's configuration: \(error)")
+            if given != nil, let problem { throw problem }
         }
     }
 
     /// Returns the argument of the command, or else the member's backup URL.
     func source() throws(ToolError) -> String {
         if let source = invocation.arguments.first ?? member?["backup-url"] { return source }
-        throw ToolError(
-            "found no readable configuration with ETCD_BACKUP_URL; name the backups in an argument, "
-                + "or give --config-file", exitCode: ToolExit.badArguments)
+        throw problem
+            ?? ToolError(
+                "found no readable configuration with ETCD_BACKUP_URL; give a URL "
+                    + "or --config-file", exitCode: ToolExit.badArguments)
     }
 
-    /// Returns the store at `url`, or by default at `source()`. Without `--config-file`, the member's
-    /// endpoint and credentials are used only for the member's own bucket.
+    /// Returns the store at `url`, or by default at `source()`. Without `--config-file`, the
+    /// member's endpoint and credentials are used only for the member's own bucket.
     func store(at url: String? = nil) throws(ToolError) -> any BackupStore {
         func bucket(_ url: String?) -> [Substring] {
             Array((url ?? "").split(separator: "/").prefix(2))
         }
         do {
             let url = try url ?? source()
+            if url.hasPrefix("s3:"), let problem { throw problem }
             let applies =
                 invocation.isGiven("config-file") || bucket(url) == bucket(member?["backup-url"])
             let member = applies ? member : nil

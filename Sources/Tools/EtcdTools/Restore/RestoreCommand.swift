@@ -56,10 +56,6 @@ struct RestoreCommand {
 
     private let invocation: ToolInvocation
     private let access: StoreAccess
-    /// The configuration of the member to restore; `nil` if only the flags describe that member.
-    private let member: MemberSettings?
-    /// Whether `--data-dir` names another directory than the configuration does.
-    private let isElsewhere: Bool
 
     private init(_ invocation: ToolInvocation) throws(ToolError) {
         guard
@@ -70,15 +66,26 @@ struct RestoreCommand {
                 "snapshot restore requires exactly one argument", exitCode: ToolExit.badArguments)
         }
         self.invocation = invocation
-        access = try StoreAccess(
-            invocation, needsMember: !["name", "data-dir"].contains(where: invocation.isGiven))
-        let roots = [invocation.values("data-dir").last, access.member?.dataDirectory].compactMap(
-            \.self)
-        isElsewhere =
-            Set(roots.map { (PosixFileSystem().resolved($0) ?? $0).split(separator: "/") }).count
-            > 1
-        let isOwn = invocation.isGiven("config-file") || !invocation.isGiven("name") && !isElsewhere
-        member = isOwn ? access.member : nil
+        access = try StoreAccess(invocation)
+    }
+
+    /// The configuration of the member to restore; `nil` if only the flags describe that member.
+    private var member: MemberSettings? {
+        if invocation.isGiven("config-file") || invocation.arguments.isEmpty {
+            return access.member
+        }
+        return invocation.isGiven("name") || isElsewhere ? nil : access.member
+    }
+
+    /// Whether `--data-dir` names another directory than the configuration does.
+    private var isElsewhere: Bool {
+        func components(_ path: String) -> [Substring] {
+            (PosixFileSystem().resolved(path) ?? path).split(separator: "/")
+        }
+        guard let given = given("data-dir"), let own = access.member?.dataDirectory else {
+            return false
+        }
+        return components(given) != components(own)
     }
 
     private func given(_ flag: String) -> String? {
@@ -102,6 +109,7 @@ struct RestoreCommand {
                     : "--mark-compacted is not allowed without --bump-revision > 0",
                 exitCode: ToolExit.badArguments)
         }
+        if isURL, given("data-dir") == nil, let problem = access.problem { throw problem }
         let target = try target()
         let identities = try BackupSource.identities(invocation)
         let members = try members()
@@ -136,11 +144,21 @@ struct RestoreCommand {
                 exitCode: ToolExit.badArguments)
         }
         let wal = given("wal-dir") ?? (isElsewhere ? nil : member?.config.walDirectory) ?? ""
+        for (flag, path) in [("data-dir", root), ("wal-dir", wal)]
+        where member != nil && given(flag) == nil {
+            // The member may have another working directory than this command.
+            if path.isEmpty || path.hasPrefix("/") || PosixFileSystem().resolved(path) != nil {
+                continue
+            }
+            throw ToolError(
+                "the configured \(flag) \(path) is relative, and not found here; add --\(flag)"
+            )
+        }
+        let directory = DataDirectory(root: root, walDirectory: wal)
+        let policy: RestoreTarget.Policy = member == nil ? .needsEmptyDirectory : .needsNoMember
         return RestoreTarget(
-            DataDirectory(root: root, walDirectory: wal),
-            policy: movesAside
-                ? .movesAside : member == nil ? .needsEmptyDirectory : .needsNoMember,
-            owner: member.flatMap { Ownership.ofMember(in: root, configuredBy: $0.file) })
+            directory, policy: movesAside ? .movesAside : policy,
+            owner: member.flatMap { Ownership.ofMember(in: directory, configuredBy: $0.file) })
     }
 
     private func members() throws(ToolError) -> SnapshotRestore.Members {
@@ -165,8 +183,10 @@ struct RestoreCommand {
     private func report(_ source: String, _ plan: SnapshotRestore.Plan, _ target: RestoreTarget) {
         let cluster = plan.cluster
         var lines = ["backup:   \(source)"]
-        if let status = plan.status { lines.append("v3 keys:  \(status.totalKeys)") }
-        lines.append("revision: \(plan.revision), raised by \(plan.bump)")
+        if let status = plan.status {
+            lines.append("v3 keys:  \(status.totalKeys)")
+            lines.append("revision: \(status.revision), raised by \(plan.bump)")
+        }
         lines.append("member:   \(cluster.local.name) in \(target.directory.root)")
         lines.append("cluster:  \(cluster.list)")
         lines += target.asides.map { "old data: \($0)" }
@@ -190,6 +210,9 @@ struct RestoreCommand {
             "--initial-cluster-token", plan.cluster.token, "--bump-revision", "\(plan.bump)",
         ]
         if plan.bump > 0 { words.append("--mark-compacted") }
+        if isElsewhere, !invocation.isGiven("config-file") {
+            words += ["--config-file", member?.file ?? "/dev/null"]
+        }
         let repeated = ["data-dir", "wal-dir", "skip-hash-check", "skip-checksums"]
         let flags =
             Self.command.flags.filter { repeated.contains($0.name) }

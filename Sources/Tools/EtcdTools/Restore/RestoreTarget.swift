@@ -58,6 +58,9 @@ final class RestoreTarget {
         } else {
             try create(directory.root)
             try checkUnused()
+            // An interrupted restore may have left this file. If it is a link, it must not be
+            // followed.
+            try files.removeTree(download)
         }
         undoSteps.append { [files, download] in try files.removeTree(download) }
     }
@@ -85,8 +88,13 @@ final class RestoreTarget {
             }
             try files.removeTree(directory.member)
         }
-        try owner?.assign(files.resolved(directory.root) ?? directory.root)
         try files.rename(download, to: directory.database)
+    }
+
+    /// Gives the restored files to the member's user.
+    func setOwner() throws {
+        try owner?.assign(files.resolved(directory.root) ?? directory.root)
+        try Ownership.restore(directory)
     }
 
     /// Deletes what this restore has created, and moves the earlier data back. Ignores errors.
@@ -103,9 +111,11 @@ final class RestoreTarget {
             throw ToolError(
                 "\(directory.root) is in use by another process: \(ToolError.stopAdvice)")
         }
-        if let database = try? files.open(directory.database, .read, permissions: 0o600) {
-            defer { database.close() }
-            try database.lock()
+        let segments = try Self.segments(in: directory.wal).map { "\(directory.wal)/\($0)" }
+        for path in [directory.database] + segments {
+            let file = try? files.open(path, .read, permissions: 0o600)
+            defer { file?.close() }
+            try file?.lock()
         }
         if policy == .needsNoMember, try hasData() {
             throw ToolError(

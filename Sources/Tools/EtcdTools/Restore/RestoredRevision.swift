@@ -26,11 +26,11 @@ struct RestoredRevision {
 
     /// Returns the amount by which to raise the revision.
     ///
-    /// - Parameter restored: the revision of the restored database.
+    /// - Parameter restored: returns the revision of the restored database.
     /// - Throws: if several members restore from a URL and need a larger amount. The operator must
     ///   give it, because each member may see different backups and compute a different amount.
-    func bump(from restored: Int64) throws -> UInt64 {
-        let known = highest > 0 ? UInt64(clamping: highest - restored) : 0
+    func bump(restored: () throws -> Int64) throws -> UInt64 {
+        let known = try highest > 0 ? UInt64(clamping: highest - restored()) : 0
         let gap = max(known, mayPrecedeRestore ? Self.margin : 0)
         let usual = given ?? (isScheduled ? Self.margin : 0)
         if gap == 0, !lacksWrites { return usual }

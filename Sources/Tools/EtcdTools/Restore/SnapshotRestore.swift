@@ -39,8 +39,7 @@ struct SnapshotRestore {
     /// What a restore has found in the backup, and what it makes of that.
     struct Plan {
         let cluster: InitialCluster
-        /// The revision of the backup, and the amount by which it is raised.
-        let revision: Int64
+        /// The amount by which the revision is raised.
         let bump: UInt64
         var status: SnapshotStatus?
     }
@@ -82,7 +81,7 @@ struct SnapshotRestore {
                 ToolOutput.note("cannot restore the keys of the v2 API", ["error": "\(corruption)"])
             }
             for member in plan.cluster.members { reportAdded(member, to: plan.cluster) }
-            try Ownership.restore(directory)
+            try target.setOwner()
             ToolOutput.note("restored snapshot", fields)
             return plan
         } catch {
@@ -120,19 +119,27 @@ struct SnapshotRestore {
         } else {
             (digest, hasDigest) = try copyDatabase(to: path)
         }
+        // Only encryption makes the source longer than the database with its digest.
+        if !identities.isEmpty, let size = try backup?.file.size ?? files.info(source)?.size,
+            let copy = try files.info(path), size <= copy.size + Self.digestBytes
+        {
+            ToolOutput.note("the backup is not encrypted, so the key was not tested", level: "warn")
+        }
         try verifyPages(of: path)
         func read<Value>(_ body: (Backend) throws -> Value) throws -> Value {
             let backend = try DatabaseFile.open(path)
             defer { backend.close() }
             return try body(backend)
         }
-        let saved = try read { DatabaseRecords.membership(in: $0, otherwise: Cluster()).members }
         func cluster(bump: UInt64) throws -> InitialCluster {
             switch members {
             case .given(let cluster): cluster
             case .configured(let cluster, let token):
                 try cluster.resolve(
-                    saved: saved, token: token ?? "restored-\(digest.prefix(4).hex)-\(bump)")
+                    saved: read {
+                        DatabaseRecords.membership(in: $0, otherwise: Cluster()).members
+                    },
+                    token: token ?? "restored-\(digest.prefix(4).hex)-\(bump)")
             }
         }
         let planned = try cluster(bump: givenBump ?? 0)
@@ -146,9 +153,8 @@ struct SnapshotRestore {
         }
         revision.highest = known.map(\.revision).max() ?? 0
         if backup == nil { replayLog(onto: path, isBackup: hasDigest, revision: &revision) }
-        let latest = try read { try RevisionBump.latest(in: $0) }
-        let bump = try revision.bump(from: latest)
-        return Plan(cluster: try cluster(bump: bump), revision: latest, bump: bump)
+        let bump = try revision.bump { try read { try RevisionBump.latest(in: $0) } }
+        return Plan(cluster: try cluster(bump: bump), bump: bump)
     }
 
     /// Verifies the checksums of the copied database. With `--skip-checksums`, deletes the
@@ -182,8 +188,8 @@ struct SnapshotRestore {
             ])
     }
 
-    /// Downloads and decrypts a backup. Verifies the digest at its end, leaves the digest out of the
-    /// copy, and returns it.
+    /// Downloads and decrypts a backup. Verifies the digest at its end, leaves the digest out of
+    /// the copy, and returns it.
     private func fetch(_ file: StoredFile, from store: any BackupStore, to path: String)
         async throws -> [UInt8]
     {
@@ -199,9 +205,9 @@ struct SnapshotRestore {
         return digest
     }
 
-    /// Copies the source file to `path`. Verifies the digest at its end unless `skipsDigest` is set,
-    /// and leaves the digest out of the copy. Returns the digest of the copy, and whether the file
-    /// had one.
+    /// Copies the source file to `path`. Verifies the digest at its end unless `skipsDigest` is
+    /// set, and leaves the digest out of the copy. Returns the digest of the copy, and whether the
+    /// file had one.
     private func copyDatabase(to path: String) throws -> (digest: [UInt8], hasDigest: Bool) {
         let input = try files.open(source, .read, permissions: 0o600)
         defer { input.close() }
