@@ -31,7 +31,7 @@ enum SnapshotRemove {
                 chosen.map { "\($0.name), \(SizeText.text($0.file.size))\n" }.joined()
                     + "This deletes \(BackupSource.count(chosen)) of cluster "
                     + "\(line.newest.name.cluster), and keeps "
- + "\(line.backups.count - chosen.count).\n"
+                    + "\(line.backups.count - chosen.count).\n"
             )
             if DataLossReport.open(in: files).contains(where: { $0.line != id }) {
                 ToolOutput.writeError(

@@ -119,8 +119,8 @@ final class RestoreTarget {
         }
         if policy == .needsNoMember, try hasData() {
             throw ToolError(
-                "the member in \(directory.root) has data; to keep it in a subdirectory and restore "
-                    + "the backup in its place, add --move-aside")
+                "the member in \(directory.root) has data; to keep it in a subdirectory and "
+                    + "restore the backup in its place, add --move-aside")
         }
     }
 
