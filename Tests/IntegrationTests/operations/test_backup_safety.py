@@ -89,6 +89,7 @@ def test_empty_start(start, closing, url, tmp_path):
     assert names(url) == {row[0] for row in rows} - good
 
 
+@pytest.mark.long
 def test_second_cluster(start, url):
     """Staging with the same URL. Each cluster makes its own backups, and keeps those of the other."""
     first = start(flags=backing_up(url, "0"))
@@ -103,6 +104,7 @@ def test_second_cluster(start, url):
 
 
 @pytest.mark.parametrize("how", ["older copy", "restore"])
+@pytest.mark.long_except("older copy")
 def test_return_to_the_past(start, url, tmp_path, how):
     """With the same ids, the member continues from a state before the last backups."""
     member = start(flags=backing_up(url))
@@ -138,6 +140,7 @@ def lines(url):
 
 
 @pytest.mark.parametrize("how", ["copied files", "other addresses"])
+@pytest.mark.long_except("other addresses")
 def test_moved_member(start, closing, url, how):
     """It continues its line, so the retention removes the backups from before the move."""
     member = start(flags=backing_up(url))
