@@ -246,5 +246,5 @@ extension StoredFile {
 
 extension Sequence<UInt8> {
     /// The bytes as hexadecimal digits in lower case.
-    package var hex: String { map { String($0, radix: 16, width: 2) }.joined() }
+    var hex: String { map { String($0, radix: 16, width: 2) }.joined() }
 }

@@ -23,9 +23,9 @@ package enum ToolOutput {
         throw ToolError("cannot write the output: \(String(cString: strerror(errno)))")
     }
 
-    /// Writes to standard error, with the user and password of every URL masked.
+    /// Writes to standard error, with age keys and the user and password of every URL masked.
     package static func writeError(_ text: String) {
-        write(Array(Secrets.hidden(in: text).utf8), to: STDERR_FILENO)
+        write(Array(Secrets.hidden(in: Secrets.hidingAgeKeys(in: text)).utf8), to: STDERR_FILENO)
     }
 
     /// Writes a progress message in the format of etcd's console log, without time and caller.

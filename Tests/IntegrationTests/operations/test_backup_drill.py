@@ -84,10 +84,12 @@ def test_total_loss(closing, tmp_path):
         assert content(member) == expected
         eventually(lambda: metric(member, "other_lines") > 0, 30, "a look into the store")
         assert metric(member, "revision_went_back") == 0
+    eventually(lambda: int(listed(url)[0][-1][2]) > 10**9, 30, "a backup of the restored cluster")
+    assert "has run before" in restore(first, *shlex.split(printed.splitlines()[-1])[3:], "--dry-run").stderr
 
 
 @pytest.mark.skipif(not HAVE35, reason=WHY35)
-def test_keys(start, tmp_path):
+def test_keys(start, tmp_path, monkeypatch):
     """Each recipient opens a backup, with our tools or with age and etcdutl. Nobody else does."""
     url = f"file://{tmp_path}/backups"
     key, spare, wrong = (tmp_path / name for name in ("key", "spare", "wrong"))
@@ -107,6 +109,8 @@ def test_keys(start, tmp_path):
         rows, done = listed(url, "--check", *(f"--identity-file={file}" for file in files))
         assert ({row[-1] for row in rows}, done.returncode) == ({result}, code)
 
+    copy = shutil.copy(path, tmp_path)
+    assert "raised by 1000000000" in restore(member, copy, "--dry-run", "--identity-file", key).stdout
     (tmp_path / "short").write_bytes(path.read_bytes()[:-512])
     before = set(Path(member.data_dir).rglob("*"))
     for words, error in (([], "give its secret key"), (["--identity-file", wrong], "no key of"),
@@ -114,9 +118,16 @@ def test_keys(start, tmp_path):
         done = restore(member, "--move-aside", *words)
         assert done.returncode == 1 and error in done.stderr and set(Path(member.data_dir).rglob("*")) == before
 
+    # As if a restore had been killed after it moved the data aside.
+    Path(member.data_dir, "member").rename(Path(member.data_dir, "before-restore-1"))
+    Path(member.data_dir, "restore.part").touch()
+    assert member.start().wait_exit() == 1 and "a restore has not finished" in member.log()
+
     shutil.rmtree(member.data_dir)
     examples.run("backup-decrypt", {"backup.key": key, "plain.db": tmp_path / "plain", "BACKUP.db.age": path})
     assert "key was not tested" in restore(member, tmp_path / "plain", "--dry-run", "--identity-file", wrong).stderr
+    monkeypatch.chdir(tmp_path)
+    assert restore(member, "plain").returncode == 0 and (tmp_path / "default.etcd").exists(), "as with etcdutl"
     harness.run([ETCDUTL35, "snapshot", "restore", tmp_path / "plain", "--data-dir", member.data_dir,
                  "--name", member.name, "--initial-cluster", member.initial_cluster,
                  "--initial-advertise-peer-urls", member.peer], check=True)

@@ -1,5 +1,6 @@
 //  A restore with the member's own configuration: its members, its directories and its old data.
 
+import EtcdBackend
 import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMembership
@@ -29,7 +30,8 @@ import Testing
         "The members come from the configuration or the backup, unless these contradict each other",
         arguments: [
             ("123", "1239", "123"), (nil, "1239", "123"), ("123", "456", "123"), ("123", "", "123"),
-            (nil, "4", "1"), ("1", "123", nil), ("124", "123", nil), (nil, "456", nil),
+            (nil, "", "1"), (nil, "4", nil), ("1", "123", nil), ("124", "123", nil),
+            (nil, "456", nil),
         ] as [(String?, String, String?)])
     func members(configured: String?, saved: String, expected: String?) throws {
         let saved = saved.map {
@@ -86,6 +88,28 @@ import Testing
             #expect(try SnapshotStatus(of: data.database).totalKeys == keys)
             #expect(try DataDirectoryInspection(data).canStart)
         }
+    }
+
+    @Test("The report does not count the record that raises the revision")
+    func content() async throws {
+        #expect(try await restore(keys: 2, "--bump-revision", "100", "--mark-compacted") == 0)
+        let content = try BackupContent(of: directory.database)
+        #expect(content.v3Keys == 2 && content.revision == 103)
+    }
+
+    @Test("Different files of one state give one cluster ID, and other states or revisions do not")
+    func clusterIDs() throws {
+        let cluster = ConfiguredCluster(name: "1", peerURLs: url("1"), configuredList: list("12"))
+        let restores: [(index: UInt64, bump: UInt64)] = [(5, 1), (5, 1), (6, 1), (5, 2)]
+        let ids = try restores.enumerated().map { number, restore in
+            let path = "\(place.root)/\(number).db"
+            // Each commit changes the pages of the file.
+            for _ in 0...number { try place.makeDatabase(path, keys: 1, applied: restore.index) }
+            let backup = try DatabaseFile.open(path)
+            defer { backup.close() }
+            return try cluster.resolve(for: backup, bump: restore.bump).id
+        }
+        #expect(ids[0] == ids[1] && Set(ids).count == 3)
     }
 
     @Test("A restore that fails after it has moved the data puts it back")

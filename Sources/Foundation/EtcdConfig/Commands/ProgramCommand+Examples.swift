@@ -77,7 +77,7 @@ extension ProgramCommand {
         etcd-swift snapshot restore --move-aside --identity-file backup.key
 
         # Restore a cluster with a single member. Writes after the backup are lost.
-        etcd-swift snapshot restore backup.db --data-dir /var/lib/etcd-swift --name default
+        etcd-swift snapshot restore backup.db --data-dir /var/lib/etcd-swift
 
         # Restore the member a of three. Restore the same file for b and c, too.
         etcd-swift snapshot restore backup.db --data-dir /var/lib/etcd-swift \\

@@ -77,8 +77,8 @@ package enum ProgramCommand {
                 ToolCommand(
                     use: "restore [FILE|URL] [options]",
                     short: "Create a data directory from a backup. The restored cluster lacks all "
-                        + "writes made after the backup. If this machine's member has scheduled "
-                        + "backups, its configuration provides the defaults.",
+                        + "writes made after the backup. For scheduled backups, the "
+                        + "configuration of this machine's member provides the defaults.",
                     flags: restoreOptions + storeOptions),
             ]),
         ToolCommand(

@@ -32,6 +32,15 @@ package enum DirectoryAccess {
                         + "directory named proxy, which holds only the URLs of members, and no "
                         + "keys")
             }
+            // The member would bootstrap an empty cluster in place of the restored one.
+            if try files.info(directory.restoreDownload) != nil,
+                try files.info(directory.database) == nil
+            {
+                throw FileError(
+                    kind: .other, operation: "check", path: directory.restoreDownload,
+                    reason: "a restore has not finished; wait for it, or see "
+                        + "troubleshooting.md#a-restore-has-not-finished")
+            }
             for name in names where !["member", "proxy", "fixtures", "lost+found"].contains(name) {
                 if name.hasPrefix(DataDirectory.beforeRestorePrefix) { continue }
                 logger.warning(

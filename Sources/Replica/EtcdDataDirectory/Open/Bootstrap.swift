@@ -27,6 +27,8 @@ package struct DataDirectory: Sendable, Hashable {
     package var snapshots: String { "\(root)/member/snap" }
     /// The directory of the saved key index.
     package var savedIndex: String { "\(root)/member/index" }
+    /// The database that a restore is downloading.
+    package var restoreDownload: String { "\(root)/restore.part" }
     /// The file of `Timeline`.
     package var times: String { "\(root)/member/times" }
 }

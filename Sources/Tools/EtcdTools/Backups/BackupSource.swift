@@ -57,7 +57,7 @@ struct BackupSource {
                 keys += try AgeKey.identities(in: String(decoding: bytes, as: UTF8.self))
             } catch {
                 let reason = (error as? FileError)?.reason ?? "\(error)"
-                throw ToolError("--identity-file \(Secrets.hidingAgeKeys(in: path)): \(reason)")
+                throw ToolError("--identity-file \(path): \(reason)")
             }
         }
         return keys

@@ -71,10 +71,18 @@ struct RestoreCommand {
 
     /// The configuration of the member to restore; `nil` if only the flags describe that member.
     private var member: MemberSettings? {
-        if invocation.isGiven("config-file") || invocation.arguments.isEmpty {
+        // The machine of a drill may have the settings of the store, but no member.
+        let hasMember = ["name", "data-dir", "initial-advertise-peer-urls"].contains {
+            access.member?[$0] != nil
+        }
+        if invocation.isOn("dry-run"), !hasMember { return nil }
+        guard let source = invocation.arguments.first, !invocation.isGiven("config-file") else {
             return access.member
         }
-        return invocation.isGiven("name") || isElsewhere ? nil : access.member
+        // A command line that etcd's tool accepts must keep its meaning.
+        let isOurs =
+            BackupSource.isURL(source) || Self.ownFlags.contains { invocation.isGiven($0.name) }
+        return isOurs && !invocation.isGiven("name") && !isElsewhere ? access.member : nil
     }
 
     /// Whether `--data-dir` names another directory than the configuration does.
@@ -174,8 +182,8 @@ struct RestoreCommand {
             ConfiguredCluster(
                 name: given("name") ?? member["name"],
                 peerURLs: given("initial-advertise-peer-urls") ?? peerURLs,
-                givenList: given("initial-cluster"), configuredList: member["initial-cluster"]),
-            token: given("initial-cluster-token"))
+                givenList: given("initial-cluster"), configuredList: member["initial-cluster"],
+                givenToken: given("initial-cluster-token")))
     }
 
     // MARK: Report
@@ -183,9 +191,10 @@ struct RestoreCommand {
     private func report(_ source: String, _ plan: SnapshotRestore.Plan, _ target: RestoreTarget) {
         let cluster = plan.cluster
         var lines = ["backup:   \(source)"]
-        if let status = plan.status {
-            lines.append("v3 keys:  \(status.totalKeys)")
-            lines.append("revision: \(status.revision), raised by \(plan.bump)")
+        if let content = plan.content {
+            lines.append("v3 keys:  \(content.v3Keys)")
+            if content.v2Keys > 0 { lines.append("v2 keys:  \(content.v2Keys)") }
+            lines.append("revision: \(content.revision), raised by \(plan.bump)")
         }
         lines.append("member:   \(cluster.local.name) in \(target.directory.root)")
         lines.append("cluster:  \(cluster.list)")

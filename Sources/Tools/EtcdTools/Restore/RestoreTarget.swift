@@ -41,7 +41,7 @@ final class RestoreTarget {
     deinit { if let lock { close(lock) } }
 
     /// The place of the new database until `install`.
-    var download: String { "\(directory.root)/restore.part" }
+    var download: String { directory.restoreDownload }
 
     /// Checks that the restore may use the directories, and creates the data directory.
     func prepare() throws {

@@ -13,8 +13,8 @@ struct RestoredRevision {
     let given: UInt64?
     /// Whether several members restore the same database. They must all get the same revision.
     let isShared: Bool
-    /// Whether the source is a URL. A scheduled backup is always older than the last writes.
-    let isScheduled: Bool
+    /// Whether the source counts as a scheduled backup, which is always older than the last writes.
+    var isScheduled: Bool
     /// Whether this restore chooses the amount for all members, and prints the command for them.
     var choosesForAll = false
     /// The highest revision of the backups in the same directory or store as the source.

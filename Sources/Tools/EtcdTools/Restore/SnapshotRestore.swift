@@ -9,7 +9,6 @@ import EtcdConfig
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
-import EtcdStateMachine
 import RuntimeCore
 import RuntimePosix
 
@@ -25,9 +24,7 @@ struct SnapshotRestore {
     /// Where the members of the new cluster come from.
     enum Members {
         case given(InitialCluster)
-        /// Without a token, the restore derives one from the backup and the new revision. So equal
-        /// restores form one cluster, which no member with other data can join.
-        case configured(ConfiguredCluster, token: String?)
+        case configured(ConfiguredCluster)
 
         /// Whether the operator must choose the backup and the revision, because several members
         /// need the same ones, and the restore prints no command for the others.
@@ -41,7 +38,7 @@ struct SnapshotRestore {
         let cluster: InitialCluster
         /// The amount by which the revision is raised.
         let bump: UInt64
-        var status: SnapshotStatus?
+        var content: BackupContent?
     }
 
     let source: String
@@ -67,7 +64,7 @@ struct SnapshotRestore {
             try target.prepare()
             ToolOutput.note("restoring snapshot", fields)
             var plan = try await load(into: target.download)
-            if case .configured = members { plan.status = try? SnapshotStatus(of: target.download) }
+            if case .configured = members { plan.content = try? BackupContent(of: target.download) }
             if plan.bump > 0 {
                 ToolOutput.note("bumping latest revision", ["bump-amount": "\(plan.bump)"])
             }
@@ -96,7 +93,7 @@ struct SnapshotRestore {
             let copy = try TemporaryFile()
             defer { copy.close() }
             var plan = try await load(into: copy.file.path)
-            plan.status = try SnapshotStatus(of: copy.file.path)
+            plan.content = try BackupContent(of: copy.file.path)
             return plan
         } catch {
             throw Self.toolError(error)
@@ -109,15 +106,14 @@ struct SnapshotRestore {
 
     /// Writes the database of the backup to `path`, verifies it, and plans the new cluster.
     private func load(into path: String) async throws -> Plan {
-        let digest: [UInt8]
         var hasDigest = true
         if let backup {
-            digest = try await fetch(backup.file, from: backup.store, to: path)
+            try await fetch(backup.file, from: backup.store, to: path)
         } else if BackupSource.isEncrypted(source) {
             let (store, file) = try BackupSource.local(source)
-            digest = try await fetch(file, from: store, to: path)
+            try await fetch(file, from: store, to: path)
         } else {
-            (digest, hasDigest) = try copyDatabase(to: path)
+            hasDigest = try copyDatabase(to: path)
         }
         // Only encryption makes the source longer than the database with its digest.
         if !identities.isEmpty, let size = try backup?.file.size ?? files.info(source)?.size,
@@ -126,6 +122,11 @@ struct SnapshotRestore {
             ToolOutput.note("the backup is not encrypted, so the key was not tested", level: "warn")
         }
         try verifyPages(of: path)
+        return try plan(for: path, hasDigest: hasDigest)
+    }
+
+    /// Chooses the members and the revision for the database at `path`.
+    private func plan(for path: String, hasDigest: Bool) throws -> Plan {
         func read<Value>(_ body: (Backend) throws -> Value) throws -> Value {
             let backend = try DatabaseFile.open(path)
             defer { backend.close() }
@@ -134,12 +135,7 @@ struct SnapshotRestore {
         func cluster(bump: UInt64) throws -> InitialCluster {
             switch members {
             case .given(let cluster): cluster
-            case .configured(let cluster, let token):
-                try cluster.resolve(
-                    saved: read {
-                        DatabaseRecords.membership(in: $0, otherwise: Cluster()).members
-                    },
-                    token: token ?? "restored-\(digest.prefix(4).hex)-\(bump)")
+            case .configured(let cluster): try read { try cluster.resolve(for: $0, bump: bump) }
             }
         }
         let planned = try cluster(bump: givenBump ?? 0)
@@ -148,8 +144,20 @@ struct SnapshotRestore {
         var known = backup?.names ?? backupsBesideSource
         if case .configured = members {
             revision.choosesForAll = givenBump == nil
-            // The members that were restored first may be running already, and making backups.
-            if revision.isShared, givenBump != nil { known.removeAll { $0.cluster == planned.id } }
+            if source.split(separator: "/").last.flatMap(BackupName.init) != nil {
+                revision.isScheduled = true
+            }
+            if revision.isShared, givenBump != nil,
+                known.contains(where: { $0.cluster == planned.id })
+            {
+                // The usual advice, a higher revision, would be wrong for the last member.
+                known.removeAll { $0.cluster == planned.id }
+                ToolOutput.note(
+                    "this restored cluster has run before; that is expected only if you have just "
+                        + "restored and started its other members",
+                    ["otherwise": "its revisions repeat; see restore.md#from-scheduled-backups"],
+                    level: "warn")
+            }
         }
         revision.highest = known.map(\.revision).max() ?? 0
         if backup == nil { replayLog(onto: path, isBackup: hasDigest, revision: &revision) }
@@ -188,27 +196,25 @@ struct SnapshotRestore {
             ])
     }
 
-    /// Downloads and decrypts a backup. Verifies the digest at its end, leaves the digest out of
-    /// the copy, and returns it.
+    /// Downloads and decrypts a backup. Verifies the digest at its end, and leaves the digest out
+    /// of the copy.
     private func fetch(_ file: StoredFile, from store: any BackupStore, to path: String)
-        async throws -> [UInt8]
+        async throws
     {
         let output = try files.open(path, .replace, permissions: 0o600)
         defer { output.close() }
         let progress = ProgressLine("restoring \(file.name)")
         defer { progress.finish() }
-        let digest = try await store.readDatabase(file, identities: identities) { offset, bytes in
+        try await store.readDatabase(file, identities: identities) { offset, bytes in
             try output.write(bytes, at: offset)
             progress.advance(to: offset + bytes.count, of: file.size)
         }
         try output.sync()
-        return digest
     }
 
     /// Copies the source file to `path`. Verifies the digest at its end unless `skipsDigest` is
-    /// set, and leaves the digest out of the copy. Returns the digest of the copy, and whether the
-    /// file had one.
-    private func copyDatabase(to path: String) throws -> (digest: [UInt8], hasDigest: Bool) {
+    /// set, and leaves the digest out of the copy. Returns whether the file had a digest.
+    private func copyDatabase(to path: String) throws -> Bool {
         let input = try files.open(source, .read, permissions: 0o600)
         defer { input.close() }
         let size = try input.size()
@@ -241,7 +247,7 @@ struct SnapshotRestore {
             }
         }
         try output.sync()
-        return (computed, hasDigest)
+        return hasDigest
     }
 
     /// The scheduled backups in the directory of the source file.
