@@ -122,7 +122,8 @@ folder(
         module(
             "EtcdMembership",
             ["JSON", "Raft", "RuntimeCore", .product(name: "Crypto", package: "swift-crypto")]),
-        module("EtcdBackupPolicy", ["Raft", "RuntimeCore", logging], isSmall: true),
+        module(
+            "EtcdBackupPolicy", ["EtcdProto", "Protobuf", "Raft", "RuntimeCore", deque, logging]),
         module(
             "EtcdStateMachine",
             [
@@ -600,7 +601,8 @@ folder(
             [
                 "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdCommandLine", "EtcdConfig",
                 "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdStateMachine",
-                "EtcdTools", "EtcdWAL", "Raft", "RuntimeCore", "RuntimePosix",
+                "EtcdLease", "EtcdReplica", "EtcdTools", "EtcdWAL", "Raft", "RuntimeCore",
+                "RuntimePosix", "Simulator", logging,
                 .product(name: "Crypto", package: "swift-crypto"),
             ]),
         tests(

@@ -285,6 +285,9 @@ backup-interval: 1h
 # Number of backups to keep, or their maximum age, such as 720h. 0 keeps all.
 backup-retention: '168'
 
+# Time between uploads of Raft entries for point-in-time recovery, such as 10s. 0 turns them off.
+backup-archive-interval: 0s
+
 # Public age keys (age1...) to encrypt backups to, comma separated. Empty turns encryption off.
 backup-recipients: ''
 

@@ -160,6 +160,16 @@ groups:
           summary: "the newest backup of etcd cluster {{ $labels.job }} is {{ $value | humanizeDuration }} old"
           action: "Search the members' logs for \"backup failed\", and correct the reason."
 
+      - alert: EtcdArchiveLags
+        expr: >-
+          etcd_swift_backup_archive_lag_seconds{job=~".*etcd.*"}
+          > 6 * etcd_swift_backup_archive_interval_seconds{job=~".*etcd.*"}
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the archive lags by {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          action: "Correct the error in the member's log; see troubleshooting.md#archiving-failed."
+
       - alert: EtcdBackupLost
         expr: increase(etcd_swift_backup_lost_total{job=~".*etcd.*"}[1d]) > 0
         labels: {severity: warning}

@@ -77,6 +77,9 @@ backup:
   interval: 1h
   # Which backups are kept: a number of backups, or a maximum age such as 720h.
   retention: 168
+  # The time between two uploads to the archive, such as 10s. If empty, the cluster has no archive.
+  # See point-in-time.md.
+  archiveInterval: ""
   # The public keys (age1…) to which the members encrypt the backups. If empty, the backups are not
   # encrypted. See kubernetes.md#encrypt-the-backups.
   recipients: []
@@ -91,6 +94,10 @@ restore:
   # While this is set, no member runs, and one job for each member restores the backup onto its
   # volume. See kubernetes.md#restore-a-backup.
   from: ""
+  # To restore from the archive, set these to a backup line and a Raft index, and `from` to the URL
+  # of the store. See kubernetes.md#restore-a-point-in-time.
+  line: ""
+  index: 0
   # Required for an encrypted backup, NAME.db.age: the name of a secret that has the file of
   # age-keygen under the key "identity". Only the restore jobs mount it.
   identitySecret: ""

@@ -36,6 +36,8 @@ services:
       # containers.md#back-up-and-restore-with-docker-compose.
       # ETCD_BACKUP_URL: file:///var/etcd
       # ETCD_BACKUP_RECIPIENTS: age1...
+      # The archive of the writes between two backups. See point-in-time.md.
+      # ETCD_BACKUP_ARCHIVE_INTERVAL: 10s
       SWARM_TASK: "{{.Task.ID}}"
     ports: ["2379:2379"]
     volumes: ["infra0:/var/lib/etcd", "backups:/var/etcd"]

@@ -160,6 +160,24 @@ tests:
               summary: b found that earlier backups are corrupted or missing
               action: Run etcd-swift snapshot list URL --check to find the corrupted backups.
 
+  - name: the archive lags on one member, and catches up
+    interval: 1m
+    input_series:
+      - {series: 'etcd_swift_backup_archive_interval_seconds{job="etcd", instance="a"}', values: "10x20"}
+      - {series: 'etcd_swift_backup_archive_interval_seconds{job="etcd", instance="b"}', values: "10x20"}
+      - {series: 'etcd_swift_backup_archive_lag_seconds{job="etcd", instance="a"}', values: "60x20"}
+      - {series: 'etcd_swift_backup_archive_lag_seconds{job="etcd", instance="b"}', values: "10+60x9 0x10"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: EtcdArchiveLags}
+      - eval_time: 3m
+        alertname: EtcdArchiveLags
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: b}
+            exp_annotations:
+              summary: the archive lags by 3m 10s on b
+              action: Correct the error in the member's log; see troubleshooting.md#archiving-failed.
+      - {eval_time: 11m, alertname: EtcdArchiveLags}
+
   - name: a repair begins and does not finish
     interval: 1m
     input_series:

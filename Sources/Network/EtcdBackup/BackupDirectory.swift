@@ -26,10 +26,16 @@ struct BackupDirectory: BackupStore {
         }
     }
 
-    func list(prefix: String) async throws(BackupError) -> [StoredFile] {
+    func list(prefix: String, after: String?, before: String?) async throws(BackupError)
+        -> [StoredFile]
+    {
         try await blocking { files in
-            guard try files.info(path) != nil else { return [] }
-            return try files.list(path).filter { $0.hasPrefix(prefix) }.compactMap { name in
+            let folder = folder(of: prefix)
+            guard try files.info("\(path)/\(folder)") != nil else { return [] }
+            let names = try files.list("\(path)/\(folder)").map { folder + $0 }.filter { name in
+                name.hasPrefix(prefix) && name > after ?? "" && before.map { name < $0 } ?? true
+            }
+            return try names.compactMap { name in
                 // Another member may just have deleted the file.
                 guard let info = try files.info("\(path)/\(name)"), !info.isDirectory else {
                     return nil
@@ -43,9 +49,10 @@ struct BackupDirectory: BackupStore {
         _ name: String, size: Int, part: (_ offset: Int, _ count: Int) async throws -> [UInt8]
     ) async throws(BackupError) {
         // Two members may write backups of the same name.
-        let incomplete = "\(path)/.\(name).\(UInt64.random(in: 0 ... .max))\(Self.partSuffix)"
+        let flat = name.replacing("/", with: "+")
+        let incomplete = "\(path)/.\(flat).\(UInt64.random(in: 0 ... .max))\(Self.partSuffix)"
         try await blocking { files in
-            try files.createDirectory(path, permissions: 0o700)
+            try files.createDirectory(parentPath(of: "\(path)/\(name)"), permissions: 0o700)
             // Another member may still be writing an incomplete file that is less than a day old.
             if BackupName(name) != nil {
                 try removeIncomplete(
@@ -68,6 +75,7 @@ struct BackupDirectory: BackupStore {
             }
             try await blocking { files in
                 try files.rename(incomplete, to: "\(path)/\(name)")
+                if flat != name { try files.syncDirectory("\(path)/\(folder(of: name))") }
                 try files.syncDirectory(path)
             }
         } catch {
@@ -103,12 +111,14 @@ struct BackupDirectory: BackupStore {
         }
     }
 
-    /// Deletes the incomplete files of backups that were begun before `limit`.
+    /// Deletes the incomplete files of backups and segments that were begun before `limit`.
     private func removeIncomplete(_ files: PosixFileSystem, before limit: WallTime) throws {
         for name in try files.list(path) where name.hasSuffix(Self.partSuffix) {
-            let parts = name.dropFirst().split(separator: ".db.")
-            guard parts.count == 2, let backup = BackupName("\(parts[0]).db"), backup.time < limit
-            else { continue }
+            let parts = name.replacing("+", with: "/").split(separator: ".").prefix(2)
+            let stem = parts.joined(separator: ".")
+            guard let time = BackupName(stem)?.time ?? SegmentName(stem)?.end, time < limit else {
+                continue
+            }
             try? files.remove("\(path)/\(name)")
         }
     }

@@ -12,7 +12,13 @@ package protocol BackupStore: Sendable {
     func probe() async throws(BackupError)
 
     /// Returns the files whose names begin with `prefix`, sorted by name. Omits incomplete ones.
-    func list(prefix: String) async throws(BackupError) -> [StoredFile]
+    /// Names and the prefix may begin with one folder, as in `archive-1f/`.
+    ///
+    /// - Parameters:
+    ///   - after: omits the names that do not sort after it.
+    ///   - before: omits the names that do not sort before it.
+    func list(prefix: String, after: String?, before: String?) async throws(BackupError)
+        -> [StoredFile]
 
     /// Writes a file atomically, and replaces any file of the same name.
     ///
@@ -35,8 +41,17 @@ package protocol BackupStore: Sendable {
 }
 
 extension BackupStore {
+    package func list(prefix: String) async throws(BackupError) -> [StoredFile] {
+        try await list(prefix: prefix, after: nil, before: nil)
+    }
+
+    /// Returns the folder of a name, with its slash; empty if the name has none.
+    func folder(of name: String) -> String {
+        name.lastIndex(of: "/").map { String(name[...$0]) } ?? ""
+    }
+
     /// Writes a short text as a file.
-    func write(_ name: String, text: String) async throws(BackupError) {
+    package func write(_ name: String, text: String) async throws(BackupError) {
         try await write(name, size: text.utf8.count) { _, _ in Array(text.utf8) }
     }
 

@@ -51,13 +51,13 @@ package struct BackupTask {
 
     package init(
         _ settings: BackupSettings, store: any BackupStore, member: Member, metrics: BackupMetrics,
-        clock: any Clock, logger: Logger
+        archive: ArchiveStatus? = nil, clock: any Clock, logger: Logger
     ) {
         procedure = BackupProcedure(
             BackupProcedure.Settings(
                 url: store.url, intervalNanoseconds: settings.intervalNanoseconds,
                 retention: BackupSchedule.Retention(settings.retention)),
-            metrics: metrics,
+            metrics: metrics, archive: archive,
             random: RandomSource(seed: .random(in: 0 ... .max)), clock: clock, logger: logger,
             slot: member.slot, suspects: member.suspects)
         self.store = store
@@ -114,6 +114,9 @@ package struct BackupTask {
         case .reclaimSpace: return .free(bytes: await store.reclaimSpace())
         case .remove(let file):
             try await store.remove(file)
+            return .done
+        case .removeSegments(let oldest):
+            try await store.removeSegments(of: oldest.line, through: oldest.index)
             return .done
         case .propose(let branch):
             member.propose(branch)

@@ -206,14 +206,14 @@ extension BackupStore {
         BackupError("its SHA-256 does not match", kind: .corrupted)
     }
 
-    private func parts(of size: Int) -> some Sequence<Range<Int>> {
+    func parts(of size: Int) -> some Sequence<Range<Int>> {
         stride(from: 0, to: size, by: BackupTransfer.partBytes).lazy.map {
             $0..<$0 + min(BackupTransfer.partBytes, size - $0)
         }
     }
 
     /// Returns exactly these bytes of a file.
-    private func read(_ file: StoredFile, _ range: Range<Int>) async throws -> [UInt8] {
+    func read(_ file: StoredFile, _ range: Range<Int>) async throws -> [UInt8] {
         try Task.checkCancellation()
         if range.isEmpty { return [] }
         let bytes = try await read(file.name, at: range.lowerBound, count: range.count)
@@ -222,8 +222,8 @@ extension BackupStore {
     }
 
     /// Runs `body`, and adds the URL of the file to errors about its content.
-    private func naming(_ file: StoredFile, _ body: () async throws -> [UInt8])
-        async throws(BackupError) -> [UInt8]
+    func naming<Value>(_ file: StoredFile, _ body: () async throws -> Value)
+        async throws(BackupError) -> Value
     {
         let place = "\(url)/\(file.name)"
         do {

@@ -52,10 +52,14 @@ struct BackupInventory: Sendable {
         own.append(backup)
     }
 
-    /// Records the result of a deletion; `error` is `nil` if the backup is gone. Only the first
-    /// refusal of an attempt is logged, because a store that locks backups may refuse hundreds.
+    /// Records the result of a deletion; `error` is `nil` if the backup is gone.
     mutating func noteDeletion(of backup: StoredBackup, error: BackupError?) {
         guard let error else { return own.removeAll { $0 == backup } }
+        noteRefusal(error)
+    }
+
+    /// Logs the first failed deletion of an attempt. A store that locks files may refuse hundreds.
+    mutating func noteRefusal(_ error: BackupError) {
         if hasLoggedRefusal { return }
         hasLoggedRefusal = true
         logger.warning("cannot delete an old backup", metadata: ["error": "\(error)"])

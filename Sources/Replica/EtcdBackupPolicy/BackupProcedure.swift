@@ -11,54 +11,6 @@ package import RuntimeCore
 package struct BackupProcedure: Procedure {
     package typealias Step = ProcedureStep<Query, Never>
 
-    package struct Settings: Sendable {
-        /// The URL of the backup store, for messages.
-        package let url: String
-        let schedule: BackupSchedule
-        let retention: BackupSchedule.Retention
-
-        package init(url: String, intervalNanoseconds: Int64, retention: BackupSchedule.Retention) {
-            self.url = url
-            schedule = BackupSchedule(intervalNanoseconds: intervalNanoseconds)
-            self.retention = retention
-        }
-    }
-
-    /// An operation that the procedure asks its caller to execute.
-    package enum Query: Sendable {
-        /// List the backups in the store. Response: `backups`.
-        case list
-        /// Read the member's lineage, index and revision, after it has applied all writes that were
-        /// acknowledged before. Response: `lineage`.
-        case readLineage
-        /// Pin the current state of the database, and check it for corruption. Response: `opened`.
-        case openDatabase
-        /// Save the pinned state, read the file back, and delete the file if it differs. After a
-        /// success, release the pinned state. Response: `saved`.
-        case save(BackupName)
-        /// Read a file, and verify its SHA-256. Response: `done`.
-        case check(StoredFile)
-        /// Delete incomplete files to free space. Response: `free`.
-        case reclaimSpace
-        /// Delete a backup. Response: `done`.
-        case remove(StoredFile)
-        /// Propose a new branch to Raft, which begins a new backup line. No response.
-        case propose(LineageBranch)
-    }
-
-    package enum Event: ProcedureEvent {
-        case wake
-        case done
-        case backups([StoredBackup])
-        case lineage(BackupLineage)
-        /// The size that the backup will have, and the corruption that was found in the database.
-        case opened(size: Int, corruption: [String])
-        case saved(StoredFile)
-        /// The free bytes in the store; `nil` if they are not known.
-        case free(bytes: Int?)
-        case failed(BackupError)
-    }
-
     /// A backup that is being made.
     private struct Draft {
         let name: BackupName
@@ -95,6 +47,7 @@ package struct BackupProcedure: Procedure {
         case checkingEarlier(StoredBackup, rest: ArraySlice<StoredBackup>)
         /// Deleting old backups. If there is a draft, they are deleted to make room for it.
         case removing(StoredBackup, rest: ArraySlice<StoredBackup>, Draft?)
+        case removingSegments(rest: ArraySlice<StoredBackup>, Draft?)
     }
 
     /// The longest sleep. It is limited because the wall clock may be changed in the meantime.
@@ -114,6 +67,7 @@ package struct BackupProcedure: Procedure {
     private let slot: @Sendable () -> (position: Int, voters: Int)?
     private let suspects: @Sendable () -> [UInt64]
     private let metrics: BackupMetrics
+    private let archive: ArchiveStatus?
     private let clock: any Clock
     private let logger: Logger
     private var random: RandomSource
@@ -131,6 +85,8 @@ package struct BackupProcedure: Procedure {
         monotonic: Instant(nanoseconds: 0), wall: WallTime(unixNanoseconds: 0))
     /// The start of the last interval that has a backup.
     private var completed: WallTime?
+    /// The Raft index that the newest backup must contain, because the archive has a gap before it.
+    private var requiredIndex: UInt64?
     /// Distinguishes the backups of this process from those of a copy of the member.
     private let process: UInt32
     /// The last known branch. It is remembered because a snapshot from a leader that runs etcd may
@@ -156,12 +112,14 @@ package struct BackupProcedure: Procedure {
     ///   - slot: returns the member's position and the number of voters; `nil` if it has no slot.
     ///   - suspects: returns the members that the alarm CORRUPT names; 0 stands for all of them.
     package init(
-        _ settings: Settings, metrics: BackupMetrics, random: RandomSource, clock: any Clock,
+        _ settings: Settings, metrics: BackupMetrics, archive: ArchiveStatus? = nil,
+        random: RandomSource, clock: any Clock,
         logger: Logger, slot: @escaping @Sendable () -> (position: Int, voters: Int)?,
         suspects: @escaping @Sendable () -> [UInt64]
     ) {
         self.settings = settings
         self.metrics = metrics
+        self.archive = archive
         var random = random
         process = UInt32(truncatingIfNeeded: random.next())
         self.random = random
@@ -212,7 +170,15 @@ package struct BackupProcedure: Procedure {
             inventory.noteCheck(of: backup, error: error)
             return checkEarlier(rest)
         case (.removing(let backup, let rest, let draft), _):
+            let wasOldest = backup == inventory.own.first
             inventory.noteDeletion(of: backup, error: error)
+            guard error == nil, wasOldest, let oldest = inventory.own.first else {
+                return remove(rest, for: draft)
+            }
+            return request(
+                .removeSegments(before: oldest.name), .removingSegments(rest: rest, draft))
+        case (.removingSegments(let rest, let draft), _):
+            if let error { inventory.noteRefusal(error) }
             return remove(rest, for: draft)
         case (_, .failed(let failure)):
             return fail(failure.description)
@@ -231,6 +197,7 @@ package struct BackupProcedure: Procedure {
 
     private mutating func beginAttempt() -> Step {
         attempt.time = now.wall
+        if let index = archive?.takeBackupRequest() { (requiredIndex, completed) = (index, nil) }
         guard let (position, voters) = slot() else { return sleepBriefly() }
         attempt.position = position
         attempt.voters = voters
@@ -239,7 +206,7 @@ package struct BackupProcedure: Procedure {
         isAlone = now.monotonic >= aloneAt
         if completed == start, !(owesRemoval && isAlone) { return sleepUntilNextInterval() }
         let due = schedule.slot(position, of: voters, from: start)
-        if attempt.time < due { return sleep(until: due) }
+        if attempt.time < due, requiredIndex == nil { return sleep(until: due) }
         return request(.list, .listing)
     }
 
@@ -254,6 +221,7 @@ package struct BackupProcedure: Procedure {
             $0.isStoreFull = earlyRemovals > 0
         }
         completed = schedule.start(of: attempt.time)
+        requiredIndex = nil
         earlyRemovals = 0
         return sleepUntilNextInterval()
     }
@@ -316,7 +284,7 @@ package struct BackupProcedure: Procedure {
         }
         inventory.update(backups, line: line, others: others, lineage, at: attempt.time)
         guard let newest = line?.newest, schedule.start(of: newest.name.time) == start,
-            !isSuspect(newest), !hasTwin
+            newest.name.index >= requiredIndex ?? 0, !isSuspect(newest), !hasTwin
         else { return open(name, of: lineage.member) }
         // The member that made this backup may have stopped before verifying it, or may have failed
         // to delete it after a failed verification.

@@ -1,5 +1,6 @@
 //  What the scheduled backups read from a replica.
 
+import EtcdAuth
 package import EtcdBackupPolicy
 import EtcdMVCC
 import EtcdMembership
@@ -16,6 +17,23 @@ extension Replica {
         return BackupSchedule.position(
             of: members.localID, voters: voters, leader: status.leader, isReachable: isReachable
         ).map { ($0, voters.count) }
+    }
+
+    /// Returns for how many intervals a change waits until this member uploads it to the archive:
+    /// from 1 to 1.5. The leader comes first, because its times are the most exact.
+    package func archiveDelay(isReachable: (MemberID) -> Bool) -> Double {
+        if status.leader == members.localID { return 1 }
+        guard let (position, voters) = backupSlot(isReachable: isReachable) else { return 1.5 }
+        return 1 + Double(position + 1) / Double(2 * (voters + 1))
+    }
+
+    /// Returns the segment without plain passwords and tokens. May run bcrypt.
+    package func withoutCredentials(_ segment: ArchiveSegment) -> ArchiveSegment {
+        var redacted = segment
+        for (position, each) in segment.entries.enumerated() where each.entry.kind == .normal {
+            redacted.entries[position].entry.data = v3.auth.withoutCredentials(each.entry.data)
+        }
+        return redacted
     }
 
     /// The IDs of the members for which the CORRUPT alarm is active; 0 stands for all members.

@@ -1,6 +1,7 @@
 //  One replica: the objects that its roles share, and the creation of the roles. Starts no threads
 //  and opens no sockets; the server and the simulator each do that in their own way.
 
+package import EtcdBackupPolicy
 package import EtcdMembership
 import EtcdProto
 package import EtcdStateMachine
@@ -40,6 +41,8 @@ package struct ReplicaConfiguration: Sendable {
     /// Whether leadership also moves in cases in which etcd would keep its leader, such as a slow
     /// disk.
     package var changesLeaderProactively = true
+    /// Receives the applied entries; `nil` without an archive.
+    package var archive: ArchiveBuffer?
 
     package init(
         name: String, clientURLs: [String], heartbeatMilliseconds: UInt64 = 100,
@@ -196,6 +199,10 @@ package final class Replica: Sendable {
             metrics: metrics, databases: databases, ids: ids, clock: clock, logger: logger,
             now: clock.now())
         role.peers = peers
+        role.recorder = configuration.archive.map {
+            ArchiveRecorder($0, of: v3, maxLearners: configuration.maxLearners, now: clock.now())
+        }
+        role.recorder?.restart(after: snapshot.index)
         return role
     }
 }

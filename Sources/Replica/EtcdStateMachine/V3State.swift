@@ -143,6 +143,8 @@ package final class V3State {
     /// Whether commits must wait. True from a membership change until the new Raft configuration is
     /// known, because a commit would record the old configuration.
     package var holdsCommits = false
+    /// Observes the changes of each entry; `nil` without an archive.
+    var effects: EffectHash?
     private let mark: AppliedMark
     /// The lineage of this state. Other threads read it from `views`.
     package var lineage = Lineage() {

@@ -251,7 +251,7 @@ extension AuthStore {
     /// Returns the password hash to store. Raft entries from etcd before 3.5 contain the password
     /// instead of a hash, so it is hashed here. If the entry has neither, the hash is empty, and no
     /// password matches it.
-    private func hashToKeep(_ password: String, _ hashed: String, _ user: String)
+    func hashToKeep(_ password: String, _ hashed: String, _ user: String)
         throws(AuthError) -> Bytes
     {
         if !password.isEmpty, hashed.isEmpty {

@@ -3,6 +3,7 @@
 
 import CCrypt
 import Crypto
+import Protobuf
 package import RuntimeCore
 
 /// Functions that create and verify bcrypt hashes of passwords.
@@ -27,6 +28,13 @@ package enum PasswordHash {
     package static func derive(_ password: String, user: String, cost: Int) -> Bytes? {
         let digest = SHA256.hash(data: Array((user + "\0" + password).utf8))
         return hash(password, setting: setting(cost: cost, salt: Array(digest.prefix(16))))
+    }
+
+    /// Returns a hash in Base64, as Raft entries contain it.
+    package static func base64(_ hash: Bytes) -> String {
+        var quoted: [UInt8] = []
+        ProtobufJSON.writeBase64(hash, into: &quoted)
+        return String(decoding: quoted.dropFirst().dropLast(), as: UTF8.self)
     }
 
     /// Returns the cost of a hash, such as 10 for `$2a$10$…`; `nil` if it has none.

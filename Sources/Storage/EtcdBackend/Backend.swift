@@ -21,6 +21,8 @@ package final class Backend {
     package var beforeCommit: (() -> Void)?
     /// Called after every durable commit with the duration of its phases.
     package var afterCommit: ((CommitTimes) -> Void)?
+    /// Called for every write, with the value `nil` for a deletion.
+    package var onWrite: ((Bucket, _ key: Bytes, _ value: Bytes?) -> Void)?
     /// The number of writes since the last commit, including overwritten ones.
     package private(set) var pendingOperations = 0
     package internal(set) var statistics = Statistics()
@@ -126,6 +128,7 @@ package final class Backend {
     package func put(_ bucket: Bucket, key: Bytes, value: Bytes) {
         precondition(!key.isEmpty && key.count <= Backend.keyBytesMax)
         view.buffer.set(bucket.number, key: key, value: value)
+        onWrite?(bucket, key, value)
         pendingOperations += 1
         pendingBytes += key.count + value.count
     }
@@ -134,6 +137,7 @@ package final class Backend {
     package func delete(_ bucket: Bucket, key: Bytes) {
         guard !key.isEmpty, key.count <= Backend.keyBytesMax else { return }
         view.buffer.set(bucket.number, key: key, value: nil)
+        onWrite?(bucket, key, nil)
         pendingOperations += 1
         pendingBytes += key.count
     }

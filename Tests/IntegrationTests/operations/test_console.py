@@ -60,9 +60,10 @@ def test_findings_and_backups(start, visit, member, tmp_path):
     page.wait_text("This member makes no scheduled backups")
     store = tmp_path / "store"
     store.mkdir()
-    own = start(flags=["--backup-url", store.as_uri(), "--backup-interval", "1s"])
+    own = start(flags=["--backup-url", store.as_uri(), "--backup-interval", "1s", "--backup-archive-interval", "1s"])
     page = visit(own)
     page.wait(r"/Newest backup\s+\w+ \d+, 20/.test(document.querySelector('.backups').innerText)")
+    page.wait(r"/Archive lag\s+\d/.test(document.querySelector('.backups').innerText)")
     # A backup between the two steps would create the directory again.
     own.pause()
     store.rename(tmp_path / "gone")

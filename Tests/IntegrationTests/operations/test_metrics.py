@@ -394,7 +394,7 @@ def test_monitoring_files(cluster, tmp_path):
     assert tested.returncode == 0, tested.stdout + tested.stderr
     page = Page(cluster.leader())
     with contextlib.closing(
-            harness.single(flags=["--backup-url", f"file://{tmp_path}",
+            harness.single(flags=["--backup-url", f"file://{tmp_path}", "--backup-archive-interval", "1s",
                                   "--audit-log", "/dev/null"])) as member:
         page.types |= Page(member).types
     for name in "../chart/prometheus-alerts.yml", "grafana-dashboard.json":

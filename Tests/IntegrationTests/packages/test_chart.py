@@ -20,6 +20,8 @@ import documents
 import harness
 import kubelet
 from kubelet import of_kind, pod_of
+from test_archive import archiving, await_archive, now
+from test_backup import restored
 from test_image import image  # noqa: F401 (a fixture)
 import tls_certs
 import v3_reference
@@ -146,7 +148,9 @@ def test_version_is_that_of_the_program():
     ("backup.url=file:///backups", "need backup.existingClaim"),
     ("metrics.alerts=true", "needs metrics.serviceMonitor"),
     # The jobs could choose different backups.
-    ("restore.from=s3://bucket/prefix", "not match pattern"),
+    ("restore.from=s3://bucket/prefix", "needs restore.line and restore.index"),
+    ("restore.from=s3://bucket/a.db,restore.index=7", "need the URL of a store"),
+    ("restore.from=file:///backups", "need backup.existingClaim"),
     ("backup.recipients={AGE-SECRET-KEY-1" + "Q" * 58 + "}", "not match pattern"),
     ("restore.from=s3://bucket/a.db.age", "needs restore.identitySecret"),
     ("restore.from=s3://bucket/a.db", "for a new installation")])
@@ -255,6 +259,20 @@ def test_restore_jobs_get_the_store_settings_and_the_identity(url):
     assert {item["name"]: item.get("value") or item["valueFrom"] for item in pod["containers"][0]["env"]} == {
         "ETCD_NAME": "shop-etcd-0", "ETCD_BACKUP_URL": "s3://bucket", "ETCD_BACKUP_S3_INSTANCE_METADATA": "true",
         "HTTPS_PROXY": {"secretKeyRef": {"name": "proxy"}}}
+
+
+def test_archive_and_restore_of_a_point_in_time():
+    def arguments(index):
+        objects = render(PEERS, *BACKUPS, "hook.enabled=false", "restore.from=file:///backups", "restore.line=c6d2370f",
+                         options=[f"--set-json=restore.index={index}"])
+        return set.intersection(*(set(job["spec"]["template"]["spec"]["containers"][0]["args"])
+                                  for job in of_kind(objects, "Job")))
+    shared = arguments(51200000)
+    assert {"file:///backups", "--line=c6d2370f", "--index=51200000"} <= shared
+    assert {word.split("=")[0] for word in shared - arguments(7)} == {"--index", "--initial-cluster-token"}
+    assert "ARCHIVE" not in json.dumps(render(*BACKUPS))
+    assert '"ETCD_BACKUP_ARCHIVE_INTERVAL", "value": "10s"' in json.dumps(
+        render(*BACKUPS, "backup.archiveInterval=10s"))
 
 
 def test_compaction_is_that_of_the_packages_unless_it_is_set():
@@ -396,6 +414,32 @@ def server(shared_server):
             if f"/{NAMESPACE}/".encode() in item.key:
                 client.delete(item.key)
     return made
+
+
+@pytest.mark.long
+@pytest.mark.alone
+def test_objects_return_after_a_restore_to_a_point_in_time(start, closing, tmp_path):
+    def serve(member):
+        (tmp_path / member.name).mkdir()
+        made = APIServer(tool("kube-apiserver"), member, tmp_path / member.name)
+        closing(made.process)
+        harness.eventually(lambda: made.request("/readyz")[0] == 200, 600, "the API server", 1)
+        return made
+    url, path = f"file://{tmp_path}/backups", f"/api/v1/namespaces/{NAMESPACE}/configmaps"
+    member = start(flags=archiving(url))
+    await_archive(member)
+    api = serve(member)
+    assert api.request("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}})[0] == 201
+    for name in "abc":
+        assert api.request(path, {"metadata": {"name": name}, "data": {"color": name}})[0] == 201
+    before, moment = api.list("api/v1", "configmaps"), now()
+    api.request(path, {"kind": "DeleteOptions", "apiVersion": "v1"}, "DELETE")
+    assert len(before) == 3 and not api.list("api/v1", "configmaps")
+    api.process.kill()
+    with Client(member.client) as client:
+        assert client.call("Compact", revision=client.get("a").header.revision, physical=True).ok
+    await_archive(member)
+    assert serve(restored(closing, url, "--at", moment)).list("api/v1", "configmaps") == before
 
 
 @pytest.mark.alone

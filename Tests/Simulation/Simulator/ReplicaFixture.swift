@@ -1,5 +1,6 @@
 //  The parts of a replica, for tests of single ones.
 
+package import EtcdBackupPolicy
 import EtcdDataDirectory
 package import EtcdMembership
 package import EtcdReplica
@@ -40,7 +41,8 @@ package struct ReplicaFixture {
         members: [Member] = [Member(id: 1, peerURLs: ["http://a:1"], name: "a")],
         connectivity: SimulatedConnectivity = SimulatedConnectivity(),
         disk: SimulatedDisk = SimulatedDisk(), snapshotCount: UInt64 = 100_000,
-        settings: V3State.Settings = V3State.Settings(), servesV2: Bool = true
+        settings: V3State.Settings = V3State.Settings(), servesV2: Bool = true,
+        archive: ArchiveBuffer? = nil
     ) {
         self.disk = disk
         v3 = emptyV3State(on: disk, settings: settings)
@@ -49,6 +51,7 @@ package struct ReplicaFixture {
         configuration.snapshotCount = snapshotCount
         configuration.serverVersion = settings.serverVersion
         configuration.servesV2 = servesV2
+        configuration.archive = archive
         replica = Replica(
             configuration: configuration, localID: 1, clusterID: 7,
             snapshot: SnapshotMetadata(

@@ -2,6 +2,7 @@
 //  production; the scheduler runs them.
 
 import EtcdAdmission
+import EtcdBackupPolicy
 import EtcdDataDirectory
 package import EtcdMembership
 package import EtcdReplica
@@ -309,6 +310,7 @@ final class SimulatedMember {
         configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries
+        configuration.archive = plan.backups?.archiveBytes.map(ArchiveBuffer.init)
         configuration.preVote = plan.preVote
         configuration.leaderPriority = plan.leadership?.priority(of: number) ?? 0
         configuration.strictReconfigCheck = false

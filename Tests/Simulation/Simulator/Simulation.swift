@@ -356,6 +356,7 @@ package struct Simulation {
             }
         } while watching.lacksStream
         try compareStates()
+        try wait(until: limit, "the archive stays behind: ") { $0.backups?.isArchived ?? true }
     }
 
     mutating func wait(

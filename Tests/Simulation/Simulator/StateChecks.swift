@@ -18,7 +18,7 @@ extension KVOracle {
         of process: SimulatedMember.Process, member: Int, _ occasion: String
     ) throws {
         do {
-            try compareState(of: process, member: member, occasion)
+            try compare(process.v3State, member: member, occasion)
         } catch {
             guard process.mayBeCorrupted, process.replica.v3.backend.corruption != nil else {
                 throw error
@@ -26,10 +26,7 @@ extension KVOracle {
         }
     }
 
-    private mutating func compareState(
-        of process: SimulatedMember.Process, member: Int, _ occasion: String
-    ) throws {
-        let v3State = process.v3State
+    mutating func compare(_ v3State: V3State, member: Int, _ occasion: String) throws {
         let index = v3State.appliedIndex
         func broken(_ what: String) -> Violation {
             Violation(description: "m\(member) \(occasion), applied \(index): \(what)")
@@ -54,15 +51,15 @@ extension KVOracle {
         if Array(found) != expected {
             throw broken("holds \(found.text) instead of \(KeyValueList(expected).text)")
         }
-        let leases = process.handler.leases.list().leases.map(\.id).sorted()
+        let leases = v3State.lessor.leases().sorted()
         if leases != self.leases(at: index) {
             throw broken("has leases \(leases) instead of \(self.leases(at: index))")
         }
-        if let difference = auth(at: index).difference(from: process.replica.v3.auth) {
+        if let difference = auth(at: index).difference(from: v3State.auth) {
             throw broken(difference)
         }
         for lease in leases {
-            let keys = try process.replica.v3.lessor.keys(of: lease)
+            let keys = try v3State.lessor.keys(of: lease)
             let wanted = expected.filter { $0.lease == lease }.map(\.key)
             if keys != wanted {
                 throw broken("lease \(lease) has \(keys.map(\.text)), not \(wanted.map(\.text))")

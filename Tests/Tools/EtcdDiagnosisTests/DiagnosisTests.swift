@@ -75,6 +75,12 @@ extension Measurements {
         setMetrics(place, samples.map { "etcd_swift_backup_\($0)\n" }.joined())
     }
 
+    /// Gives a member hourly backups, and an archive with an interval of 10 s.
+    fileprivate mutating func setArchive(_ place: Int, lag: Int) {
+        setBackups(
+            place, "archive_interval_seconds 10\netcd_swift_backup_archive_lag_seconds \(lag)")
+    }
+
     fileprivate mutating func add(_ certificate: String, lifetime: Int, left: Int) {
         certificates.append(
             Certificate(
@@ -265,6 +271,14 @@ private let faults: [Fault] = [
     Fault("backup-overdue", .problem, "no backup for 10000 s") { $0.setBackups(0, age: 10_000) },
     Fault("backup-overdue", .problem, "no backup for 3600 s") {
         $0.setMetrics(0, "etcd_swift_backup_interval_seconds 60")
+    },
+    Fault("archive-lags", .problem, "the last 61 s") {
+        $0.setBackups(0)
+        $0.setArchive(1, lag: 61)
+    },
+    Fault("archive-lags", .warning, "the last 300 s") {
+        $0.setArchive(0, lag: 60)
+        $0.setArchive(1, lag: 300)
     },
     Fault("revision-went-back", .problem, "is 1 on a") { $0.setBackups(0, "revision_went_back 1") },
     Fault("backup-keys-differ", .warning, "no encryption on b; one set of keys on a") {

@@ -52,7 +52,8 @@ one domain, so the name of its secret depends on that. */}}
 
 {{/* The cluster token of a restore, derived from the values that determine the restored data. */}}
 {{- define "etcd-swift.restoreToken" -}}
-restored-{{ toJson (pick .Values.restore "from" "bumpRevision") | sha256sum | trunc 16 }}
+{{- $point := ternary dict (pick .Values.restore "line" "index") (empty .Values.restore.index) -}}
+restored-{{ toJson (merge $point (pick .Values.restore "from" "bumpRevision")) | sha256sum | trunc 16 }}
 {{- end }}
 
 {{- define "etcd-swift.selector" -}}

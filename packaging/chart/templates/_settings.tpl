@@ -55,6 +55,9 @@ ETCD_BACKUP_INTERVAL: {{ toJson .Values.backup.interval }}
 ETCD_BACKUP_RETENTION: {{ toJson .Values.backup.retention }}
 {{- end }}
 {{- /* Also without backup.url, because the URL may come from env. */}}
+{{- with .Values.backup.archiveInterval }}
+ETCD_BACKUP_ARCHIVE_INTERVAL: {{ toJson . }}
+{{- end }}
 {{- with .Values.backup.recipients }}
 ETCD_BACKUP_RECIPIENTS: {{ join "," . | quote }}
 {{- end }}

@@ -16,11 +16,18 @@
 {{- if and .Values.tls.requireClientCertificates (not .Values.tls.clientSecret) }}
 {{- fail "tls.requireClientCertificates needs tls.clientSecret" }}
 {{- end }}
-{{- if and (or (hasPrefix "file:" .Values.backup.url) (hasPrefix "/" .Values.restore.from)) (not .Values.backup.existingClaim) }}
+{{- if and (or (hasPrefix "file:" .Values.backup.url) (regexMatch "^(file:|/)" .Values.restore.from)) (not .Values.backup.existingClaim) }}
 {{- fail "backups in files need backup.existingClaim; set it to the volume claim to mount at /backups" }}
 {{- end }}
 {{- if and .Values.metrics.alerts (not .Values.metrics.serviceMonitor) }}
 {{- fail "metrics.alerts needs metrics.serviceMonitor" }}
+{{- end }}
+{{- if and (contains "://" .Values.restore.from) (not (regexMatch "\\.db(\\.age)?$" .Values.restore.from)) }}
+{{- if not (and .Values.restore.line .Values.restore.index) }}
+{{- fail "the URL of a store in restore.from needs restore.line and restore.index, so that all members restore the same state; see kubernetes.md#restore-a-point-in-time" }}
+{{- end }}
+{{- else if and .Values.restore.from (or .Values.restore.line .Values.restore.index) }}
+{{- fail "restore.line and restore.index need the URL of a store in restore.from, such as s3://BUCKET/PREFIX or file:///backups" }}
 {{- end }}
 {{- if and (hasSuffix ".age" .Values.restore.from) (not .Values.restore.identitySecret) }}
 {{- fail "an encrypted backup needs restore.identitySecret; see kubernetes.md#restore-a-backup" }}

@@ -32,6 +32,10 @@ spec:
             - snapshot
             - restore
             - {{ quote $.Values.restore.from }}
+            {{- if $.Values.restore.index }}
+            - --line={{ $.Values.restore.line }}
+            - --index={{ int64 $.Values.restore.index }}
+            {{- end }}
             {{- include "etcd-swift.directories" (list $ $pod) | nindent 12 }}
             - --name={{ $pod }}
             - --initial-advertise-peer-urls={{ include "etcd-swift.peerURL" (list $ $pod) }}

@@ -76,6 +76,7 @@ export function backups() {
                 return update(h('p', { class: 'soft' }, t('This member makes no scheduled backups (--backup-url).')));
             }
             const newest = state.newest_timestamp_seconds;
+            const { archive_interval_seconds: archiveInterval, archive_lag_seconds: lag } = state;
             update(
                 h(
                     'dl',
@@ -83,6 +84,7 @@ export function backups() {
                     fact(t('Newest backup'), newest ? date(newest) : t('none yet')),
                     fact(t('Size'), newest ? size(state.newest_size_bytes) : '–'),
                     fact(t('Interval'), remaining(state.interval_seconds)),
+                    archiveInterval ? fact(t('Archive lag'), remaining(lag), lag > 6 * archiveInterval) : '',
                     fact(t('Consecutive failures'), number(state.consecutive_failures), state.consecutive_failures > 0),
                     fact(t('Corrupted or missing'), number(state.unusable), state.unusable > 0),
                 ),

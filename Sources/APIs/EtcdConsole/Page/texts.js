@@ -2,6 +2,7 @@
 
 const chinese = {
     'All keys': '全部键',
+    'Archive lag': '归档延迟',
     'Back': '返回',
     'Entries behind': '落后条目数',
     'Entry {0}: {1} Nothing was written.': '第 {0} 项：{1}未写入任何内容。',

@@ -84,7 +84,10 @@ extension ProgramCommand {
           --name a --initial-advertise-peer-urls http://10.0.0.1:2380 \\
           --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
 
-        # Restore the last scheduled backup that was made by 07:00 UTC
+        # Write the archived state at revision 4711 to a snapshot file
+        etcd-swift snapshot restore s3://backups/etcd --revision 4711 --output before.db
+
+        # Restore the state at 07:00 UTC, or without an archive the last backup before it
         etcd-swift snapshot restore s3://backups/etcd --at 2026-12-22T07:00Z \\
           --data-dir /var/lib/etcd-swift
         """,

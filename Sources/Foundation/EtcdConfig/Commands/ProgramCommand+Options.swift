@@ -74,6 +74,22 @@ extension ProgramCommand {
         .boolean("dry-run", "Download and verify the backup, print a report, and change nothing."),
     ]
 
+    /// The options of `snapshot restore` for point-in-time recovery.
+    package static let restorePointOptions: [ToolFlag] = [
+        .text(
+            "at",
+            "With a URL, restore the state at this time, such as 2026-12-22T07:00Z. Without an "
+                + "archive, that is the newest backup made by then.", initial: "latest",
+            placeholder: "TIME"),
+        .unsigned(
+            "revision", "With a URL, restore the state right after this revision was written."),
+        .unsigned(
+            "index", "With a URL, restore the state right after the Raft entry with this index."),
+        .text(
+            "output", "Write an unencrypted snapshot file instead of a data directory.",
+            placeholder: "FILE"),
+    ]
+
     // The options below are used only for the manual page and for completions. Their commands parse
     // flags by their own definitions, which have etcd's descriptions.
 
@@ -111,12 +127,8 @@ extension ProgramCommand {
     static let directoryOptions = [dataDirectory, walDirectory]
 
     static let restoreOptions: [ToolFlag] =
-        memberRestoreOptions + [
+        memberRestoreOptions + restorePointOptions + [
             .text("data-dir", "The data directory to create.", placeholder: "DIR"), walDirectory,
-            .text(
-                "at",
-                "With a URL, restore the newest backup made at or before this time, such as "
-                    + "2026-12-22T07:00Z; the latest backup by default.", placeholder: "TIME"),
             .text(
                 "line", "ID of the backup line, if the URL has several.",
                 placeholder: "ID"),

@@ -8,6 +8,8 @@ package struct BackupSettings: Sendable, Hashable {
     package let s3: S3Settings
     /// The public keys to which backups are encrypted; empty for no encryption.
     package let recipients: [AgeKey]
+    /// The time between uploads to the archive; `nil` without an archive.
+    package internal(set) var archiveNanoseconds: UInt64?
 
     package init(
         location: BackupLocation, intervalSeconds: Int64, retention: BackupRetention,

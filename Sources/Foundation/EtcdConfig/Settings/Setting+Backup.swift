@@ -11,6 +11,10 @@ extension Setting {
             "backup-retention", .string, "168", .member,
             "Number of backups to keep, or their maximum age, such as 720h. 0 keeps all."),
         Setting(
+            "backup-archive-interval", .duration, "0s", .member,
+            "Time between uploads of Raft entries for point-in-time recovery, such as 10s. 0 turns "
+                + "them off."),
+        Setting(
             "backup-recipients", .list, "", .member,
             "Public age keys (age1...) to encrypt backups to, comma separated. Empty turns "
                 + "encryption off."),

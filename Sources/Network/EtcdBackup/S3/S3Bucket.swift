@@ -79,9 +79,12 @@ final class S3Bucket: BackupStore {
     /// file forever.
     func probe() async throws(BackupError) { _ = try await list(prefix: "probe") }
 
-    func list(prefix: String) async throws(BackupError) -> [StoredFile] {
+    func list(prefix: String, after: String?, before: String?) async throws(BackupError)
+        -> [StoredFile]
+    {
         var files: [StoredFile] = []
         var query = ["list-type": "2", "delimiter": "/", "prefix": self.prefix + prefix]
+        query["start-after"] = after.map { self.prefix + $0 }
         while true {
             let page = try await send(S3Request(method: "GET", path: "/", query: query))
             let text = String(buffer: page.body)
@@ -93,7 +96,9 @@ final class S3Bucket: BackupStore {
                 guard let name = item.xmlElement("Key")?.split(separator: "/").last,
                     let size = item.xmlElement("Size").flatMap({ Int($0) }), size >= 0
                 else { throw BackupError("\(url): unexpected list of files") }
-                files.append(StoredFile(name: String(name), size: size))
+                let file = StoredFile(name: folder(of: prefix) + name, size: size)
+                if let before, file.name >= before { return files }
+                files.append(file)
             }
             guard text.xmlElement("IsTruncated") == "true" else { return files }
             guard let last = files.last, query["start-after"] != self.prefix + last.name else {

@@ -20,6 +20,10 @@ import RuntimePosix
 struct MemberBackups: Sendable {
     let settings: BackupSettings
     let metrics: BackupMetrics
+    /// `nil` without an archive.
+    let archive: ArchiveStatus?
+    /// The directories of the member's database and WAL.
+    let dataPaths: [String]
     let replica: Replica
     let transport: PeerTransport
     let handler: RequestHandler
@@ -36,8 +40,7 @@ struct MemberBackups: Sendable {
     func run(isPublished: @escaping @Sendable () -> Bool) async {
         let store: any BackupStore
         do throws(BackupError) {
-            store = try BackupStores.open(
-                settings.location, settings.s3, environment: ProcessEnvironment.variables)
+            store = try openStore()
         } catch {
             return report(error)
         }
@@ -61,10 +64,21 @@ struct MemberBackups: Sendable {
             )
             await withDiscardingTaskGroup { group in
                 group.addTask { await run(watch) }
+                group.addTask { await extendArchive(in: store) }
                 await makeBackups(in: store)
             }
             return nil
         }
+    }
+
+    func openStore() throws(BackupError) -> any BackupStore {
+        try BackupStores.open(
+            settings.location, settings.s3, environment: ProcessEnvironment.variables)
+    }
+
+    func writeMetrics(into text: inout MetricsText) {
+        metrics.write(into: &text)
+        archive?.write(into: &text, now: clock.monotonic())
     }
 
     private func makeBackups(in store: any BackupStore) async {
@@ -74,11 +88,14 @@ struct MemberBackups: Sendable {
                 slot: { replica.backupSlot { transport.activeSince($0) != nil } },
                 suspects: { replica.backupSuspects }, propose: { handler.maintenance.propose($0) },
                 lineage: backupLineage, open: openBackup),
-            metrics: metrics, clock: clock, logger: logger)
+            metrics: metrics, archive: archive, clock: clock, logger: logger)
         while !Task.isCancelled {
             await task.run()
-            let pause = task.wakeAt?.nanoseconds(since: clock.monotonic()) ?? 0
-            try? await Task.sleep(for: .nanoseconds(pause))
+            while let pause = task.wakeAt?.nanoseconds(since: clock.monotonic()), pause > 0,
+                archive?.requestsBackup != true, !Task.isCancelled
+            {
+                try? await Task.sleep(for: min(.nanoseconds(pause), .seconds(1)))
+            }
         }
     }
 
@@ -97,7 +114,7 @@ struct MemberBackups: Sendable {
         logger.error("cannot make backups", metadata: ["error": "\(error)"])
     }
 
-    private func backupLineage() async throws -> BackupLineage {
+    func backupLineage() async throws -> BackupLineage {
         guard await queries.barrier() else {
             throw BackupError("this member has no connection to the cluster's leader")
         }

@@ -108,6 +108,10 @@ struct MemberComponents: Sendable {
                 metrics: BackupMetrics(
                     intervalNanoseconds: settings.intervalNanoseconds,
                     recipients: settings.recipients.map(\.bytes)),
+                archive: replica.configuration.archive.map {
+                    ArchiveStatus($0, intervalNanoseconds: settings.archiveNanoseconds ?? 0)
+                },
+                dataPaths: [replica.configuration.snapshotDirectory, config.walDirectory],
                 replica: replica, transport: transport, handler: handler, loop: loops.next(),
                 clock: clock, logger: logger)
         } else {
@@ -148,7 +152,7 @@ struct MemberComponents: Sendable {
             handler: handler, dispatchers: dispatchers, ownStatistics: statistics,
             leaderStatistics: statistics,
             metrics: MemberComponents.metricsPage(
-                replica, handler, transport, httpMetrics, methods, backups?.metrics, memoryMonitor,
+                replica, handler, transport, httpMetrics, methods, backups, memoryMonitor,
                 audit: audit?.log, tls: tls, local: admission.local, config: config),
             httpMetrics: httpMetrics,
             grpcHandler: GRPCServer(
@@ -201,7 +205,7 @@ struct MemberComponents: Sendable {
     private static func metricsPage(
         _ replica: Replica, _ handler: RequestHandler, _ transport: PeerTransport,
         _ http: HTTPMetrics,
-        _ methods: MethodRegistry, _ backups: BackupMetrics?, _ memory: ClientMemoryMonitor,
+        _ methods: MethodRegistry, _ backups: MemberBackups?, _ memory: ClientMemoryMonitor,
         audit: AuditLog?, tls: MemberTLS, local: LocalMember, config: ServerConfig
     ) -> MetricsPage {
         MetricsPage([
@@ -245,7 +249,7 @@ struct MemberComponents: Sendable {
             { text in tls.write(into: &text) },
             { text in local.write(into: &text) },
             { text in writeLogin(of: handler, config, into: &text) },
-            { text in backups?.write(into: &text) },
+            { text in backups?.writeMetrics(into: &text) },
             { text in ProcessStatistics.write(into: &text) },
             { text in ProxyCounters().write(into: &text, cachedResponses: 0) },
         ])

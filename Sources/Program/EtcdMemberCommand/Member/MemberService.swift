@@ -92,7 +92,9 @@ final class MemberService: Sendable {
         let isSignal = if case .signal = reason { true } else { false }
         reason = await parts.admission.run(stopping: reason) ?? reason
         if !isSignal, !reason.restarts { systemd.stopping() }
+        let hasServed = listeners.acceptsClients
         await end(reason)
+        if isSignal, hasServed { await parts.backups?.finishArchive() }
         switch reason {
         case .signal: return 0
         case .failed: return 1

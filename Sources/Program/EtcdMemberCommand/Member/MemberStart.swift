@@ -4,6 +4,7 @@
 import EtcdAdmission
 import EtcdAdmissionIO
 import EtcdAuth
+import EtcdBackupPolicy
 import EtcdClient
 import EtcdCommandLine
 import EtcdConfig
@@ -169,6 +170,7 @@ struct MemberStart: AdmissionHost {
         let v2State = member.v2State
         var configuration = ReplicaConfiguration(config, release: member.release)
         configuration.refusesSnapshots = admission.local.record.conflict != nil
+        if config.backup?.archiveNanoseconds != nil { configuration.archive = ArchiveBuffer() }
         let replica = Replica(
             configuration: configuration,
             localID: member.localID, clusterID: member.clusterID,

@@ -31,15 +31,9 @@ extension Bootstrap {
             random: RandomSource(seed: 0))
         let v2State = V2State()
         let version = try restoreV2Keys(before: log, from: backend, into: v2State)
-        let applier = Applier(
-            v3: v3State, v2State: v2State,
-            now: ClockReading(
-                monotonic: Instant(nanoseconds: 0), wall: WallTime(unixNanoseconds: 0)),
-            registry: ProposalRegistry(),
-            members: MemberDirectory(
-                localID: .none, clusterID: 0, cluster: Cluster(version: version)),
-            logger: Logger(label: "replay") { _ in SwiftLogNoOpLogHandler() }, maxLearners: 0,
-            timer: nil)
+        let members = MemberDirectory(
+            localID: .none, clusterID: 0, cluster: Cluster(version: version))
+        let applier = Applier(offline: v3State, v2State, members, maxLearners: 0)
         var replies = ReplyBatches()
         for entry in log.entries where entry.kind == .normal {
             if case .failed(let reason) = applier.apply(entry, &replies) {
@@ -75,5 +69,18 @@ extension Bootstrap {
             try v2State.restore(record, databaseIndex: applied, membership: cluster)
         }
         return cluster.version
+    }
+}
+
+extension Applier {
+    /// Creates an applier for a tool: it has no clock, no clients and no log.
+    init(offline v3: V3State, _ v2State: V2State, _ members: MemberDirectory, maxLearners: Int) {
+        self.init(
+            v3: v3, v2State: v2State,
+            now: ClockReading(
+                monotonic: Instant(nanoseconds: 0), wall: WallTime(unixNanoseconds: 0)),
+            registry: ProposalRegistry(), members: members,
+            logger: Logger(label: "replay") { _ in SwiftLogNoOpLogHandler() },
+            maxLearners: maxLearners, timer: nil)
     }
 }

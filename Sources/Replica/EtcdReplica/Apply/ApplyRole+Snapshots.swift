@@ -88,12 +88,8 @@ extension ApplyRole {
     ) {
         guard !hasFailed else { return replies.add(address, .failed(.stopped)) }
         do throws(BackendError) {
-            // Right after a membership change, the database cannot be committed. The caller then
-            // gets the previous commit, which is only slightly older.
-            if !v3.holdsCommits {
-                saveV2Keys()
-                try commits.commit(now)
-            }
+            saveV2Keys()
+            try commits.commit(now)
             replies.add(address, .database(v3.backend.committedSnapshot()))
         } catch {
             replies.add(address, .failed(.other("\(error)")))
@@ -171,6 +167,7 @@ extension ApplyRole {
             appliedIndex = snapshot.metadata.index
             appliedTerm = snapshot.metadata.term
             restoreV2Keys()
+            recorder?.restart(after: appliedIndex)
             compaction.storeReplaced()
             snapshotRequests.discardAll()
             snapshots.saved(

@@ -78,6 +78,8 @@ package struct ApplyRole: Role {
     /// Tells which snapshot format each follower can read; `nil` in a replica without peers.
     var peers: (any PeerConnectivity)?
 
+    /// `nil` without an archive.
+    var recorder: ArchiveRecorder?
     var applier: Applier
     var appliedIndex: LogIndex
     var appliedTerm: Term
@@ -92,6 +94,8 @@ package struct ApplyRole: Role {
     /// Linearizable reads that wait until their confirmed index is applied, sorted by index.
     private var waitingReads: [(index: LogIndex, ids: [UInt64])] = []
     var snapshotRequests = SnapshotRequests()
+    /// Requests for the database that wait for the end of a membership change.
+    private var heldOpenings: [ReplyAddress] = []
     var replies = ReplyBatches()
     private var periodicProposals: PeriodicProposals
     private var v3Proposals: V3Proposals
@@ -173,8 +177,12 @@ package struct ApplyRole: Role {
     package mutating func run(
         _ inputs: [ApplyInput], now: ClockReading, outputs: inout [ApplyOutput]
     ) {
+        recorder?.advance(to: now, hasLeader: status.leader != .none)
         for input in inputs {
             take(input, now: now, &outputs)
+            while !v3.holdsCommits || hasFailed, let address = heldOpenings.popLast() {
+                openDatabase(address, now: now.monotonic, &outputs)
+            }
         }
         if now.monotonic >= nextCheck, !hasFailed { check(now, &outputs) }
         if !hasFailed { maintain(now.monotonic, &outputs) }
@@ -270,7 +278,7 @@ package struct ApplyRole: Role {
         case .watch(let command):
             watchStreams.take(command, now: now.monotonic)
         case .openDatabase(let address):
-            openDatabase(address, now: now.monotonic, &outputs)
+            heldOpenings.append(address)
         case .defragment(let address):
             if hasFailed {
                 replies.add(address, .failed(.stopped))
@@ -338,10 +346,12 @@ package struct ApplyRole: Role {
         var failure: String?
         for entry in entries {
             precondition(entry.index == appliedIndex.next, "Entries must be applied in order.")
+            recorder?.willApply(entry)
             switch applier.apply(entry, &collected) {
             case .none: break
             case .published:
                 periodicProposals.isAnnounced = true
+                recorder?.isPublished = true
                 outputs.append(.event(.published))
             case .clusterVersion(let isLower):
                 // This member may be waiting for the cluster version to publish its attributes.
@@ -372,7 +382,9 @@ package struct ApplyRole: Role {
             appliedTerm = entry.term
             v3.noteApplied(entry.index, entry.term)
             snapshots.applied(bytes: entry.data.count)
+            recorder?.didApply(entry)
         }
+        recorder?.flush()
         v2State.publishChanges { collected.add($0.port, $1) }
         if appliedTerm > previousTerm {
             outputs.append(.event(.termStarted(appliedTerm)))

@@ -86,7 +86,7 @@ package final class AuthRequests: Sendable {
         let present = v3.auth.passwordHash(of: request.name) ?? .empty
         @Sendable func change(to hash: String, _ password: String?) {
             // Check the permission here, because the apply role never sees this request.
-            if !present.isEmpty, hash == PasswordWork.base64(present),
+            if !present.isEmpty, hash == PasswordHash.base64(present),
                 access.adminPermissionError(context) == nil
             {
                 replica.logger.info(

@@ -3,7 +3,6 @@
 import EtcdAuth
 package import EtcdProto
 package import EtcdStateMachine
-import Protobuf
 package import RuntimeCore
 import Synchronization
 
@@ -80,15 +79,8 @@ package final class PasswordWork: Sendable {
             guard let hash = auth.hash(password, reusing: present) else {
                 return address.deliver(.v3(.failure(.other(PasswordHash.rejection(password)))))
             }
-            next(PasswordWork.base64(hash))
+            next(PasswordHash.base64(hash))
         }
-    }
-
-    /// Returns a hash in Base64, as Raft entries contain it.
-    static func base64(_ hash: Bytes) -> String {
-        var quoted: [UInt8] = []
-        ProtobufJSON.writeBase64(hash, into: &quoted)
-        return String(decoding: quoted.dropFirst().dropLast(), as: UTF8.self)
     }
 
     private func matches(_ password: Bytes, _ hash: Bytes) -> Bool {

@@ -73,6 +73,13 @@ extension Applier {
     ) {
         let keys = v2State.status
         guard index > keys.index else { return }
+        if !keys.isCurrent { v3.effects?.noteUnknown() }
+        let before = v3.effects == nil ? nil : v2State.currentIndex
+        defer {
+            if let before, v2State.currentIndex != before {
+                v3.effects?.add(Bytes("\(v2State.currentIndex - before)"), request.value)
+            }
+        }
         if let error = keys.writeError { return reply(to: request, .failed(error), &replies) }
         if request.method == .expireKeys {
             v2State.change(at: index) {

@@ -141,6 +141,7 @@ struct V3Applier {
         response.id = request.id
         response.ttl = try v3State.lessor.grant(
             id: request.id, ttl: request.ttl, index: index.rawValue, to: v3State.backend, now: now)
+        v3State.effects?.add(Bytes("\(request.id)"))
         v3State.views.metrics.leasesGranted.add()
         v3State.views.metrics.leaseTTL.observe(Double(response.ttl))
         complete(&response.header)

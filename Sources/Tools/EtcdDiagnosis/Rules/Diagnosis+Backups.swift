@@ -45,6 +45,26 @@ extension Diagnosis {
         ]
     }
 
+    /// Reports changes that have not become restorable in six upload intervals. The finding is only
+    /// a warning if another member sees no such lag, because then that member may do the uploads.
+    static let archiveLag: Rule = { measured in
+        let members = measured.members.filter { $0.backup("archive_interval_seconds") > 0 }
+        let lagging = members.filter {
+            $0.backup("archive_lag_seconds") > 6 * $0.backup("archive_interval_seconds")
+        }
+        guard let first = lagging.first else { return [] }
+        return [
+            Finding(
+                lagging.count == members.count ? .problem : .warning, "archive-lags",
+                "the archive lags on \(names(lagging))",
+                evidence: "the changes of the last \(Int(first.backup("archive_lag_seconds"))) s "
+                    + "may not be restorable (etcd_swift_backup_archive_lag_seconds)",
+                step:
+                    "correct the error in the member's log; see troubleshooting.md#archiving-failed",
+                next: .log(matching: "archiv", member: first.title))
+        ]
+    }
+
     /// Reports voters that encrypt to different keys. Any voter may make the next backup, so one
     /// that was forgotten in a change of keys writes backups with the old key, or without
     /// encryption.

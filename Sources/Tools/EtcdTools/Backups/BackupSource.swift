@@ -4,6 +4,7 @@ import EtcdBackup
 import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
+import EtcdDataDirectory
 import RuntimeCore
 import RuntimePosix
 
@@ -13,13 +14,12 @@ struct BackupSource {
 
     static let lineFlag = ToolFlag.text(
         "line", "ID of the backup line to use, if the URL has several (see snapshot list)")
-    static let timeFlag = ToolFlag.text(
-        "at",
-        "With a URL, restore the newest backup made at or before this time, such as "
-            + "2026-12-22T07:00Z", initial: latest)
 
     let store: any BackupStore
+    /// The file that the URL names, or the first choice of `point`.
     let file: StoredFile
+    /// The state to restore; `nil` if the URL names a file.
+    private(set) var point: RestorePoint?
     /// All backups in the store, of any backup line.
     let names: [BackupName]
 
@@ -63,13 +63,14 @@ struct BackupSource {
         return keys
     }
 
-    /// Finds the file that the URL names, or the backup that `--at` selects.
+    /// Finds the file that the URL names, or the state that the flags select.
     ///
     /// - Parameter isShared: whether several members restore this backup. The latest backup is then
     ///   refused, because a newer one may appear before the last member has read it.
-    init(_ url: String, _ access: StoreAccess, isShared: Bool) async throws(ToolError) {
+    init(_ url: String, _ access: StoreAccess, identities: [AgeKey], isShared: Bool)
+        async throws(ToolError)
+    {
         let invocation = access.invocation
-        let time = invocation.text("at")
         do {
             if Self.namesFile(url), let slash = url.lastIndex(of: "/") {
                 let name = String(url[url.index(after: slash)...])
@@ -97,18 +98,54 @@ struct BackupSource {
                     "checking one of several backup lines; a restore needs --line", ["line": id])
             }
             let line = try Self.line(id, of: files, in: url)
-            guard let backup = try Self.select(time, from: line) else {
-                throw ToolError("the oldest backup in \(url) is \(line.backups[0].name)")
-            }
-            if isShared, time == Self.latest {
+            let point = try await Self.point(invocation, of: line, in: store, identities)
+            if isShared, point.isLatest {
+                var choice = "this file: \(store.url)/\(point.backups[0].name)"
+                if case .index(let index)? = point.goal { choice = "--index \(index)" }
                 throw ToolError(
                     "every member of --initial-cluster must restore the same backup; give each of "
-                        + "them this file: \(store.url)/\(backup.name)")
+                        + "them \(choice)")
             }
-            file = backup.file
+            self.point = point
+            file = point.backups[0].file
         } catch {
             throw error as? ToolError ?? ToolError("\(error)")
         }
+    }
+
+    private static func point(
+        _ invocation: ToolInvocation, of line: BackupLine, in store: any BackupStore,
+        _ identities: [AgeKey]
+    ) async throws -> RestorePoint {
+        let archive = try await LineArchive(line, in: store)
+        if invocation.isGiven("index") {
+            return try archive.point(index: invocation.unsigned("index"))
+        }
+        if invocation.isGiven("revision") {
+            return try archive.point(revision: Int64(clamping: invocation.unsigned("revision")))
+        }
+        let time = invocation.text("at")
+        if time == latest { return try archive.latest() }
+        guard archive.segments.isEmpty else {
+            return try await archive.point(at: parse(time)) {
+                try await store.read($0, identities: identities)
+            }
+        }
+        guard let backup = try select(time, from: line) else {
+            throw ToolError("the oldest backup in \(store.url) is \(line.backups[0].name)")
+        }
+        return RestorePoint(backups: [backup])
+    }
+
+    /// Parses the value of `--at`, in which the seconds may be omitted.
+    private static func parse(_ time: String) throws(ToolError) -> WallTime {
+        let full = time.prefix(16) + ":00" + time.dropFirst(16)
+        guard let date = CivilDate(rfc3339: time.utf8) ?? CivilDate(rfc3339: full.utf8) else {
+            throw ToolError(
+                "--at \(time) is neither \(latest) nor a time such as 2026-12-22T07:00Z",
+                exitCode: ToolExit.badArguments)
+        }
+        return date.wallTime
     }
 
     /// Returns the backup line with this ID, or the only backup line if `id` is empty.
@@ -144,17 +181,11 @@ struct BackupSource {
     static func select(_ time: String, from line: BackupLine) throws(ToolError) -> StoredBackup? {
         let backups = line.backups
         if time == latest { return backups.last }
-        // The seconds may be omitted.
-        let full = time.prefix(16) + ":00" + time.dropFirst(16)
-        guard let limit = CivilDate(rfc3339: time.utf8) ?? CivilDate(rfc3339: full.utf8) else {
-            throw ToolError(
-                "--at \(time) is neither \(latest) nor a time such as 2026-12-22T07:00Z",
-                exitCode: ToolExit.badArguments)
-        }
-        guard let place = backups.lastIndex(where: { $0.name.time <= limit.wallTime }) else {
+        let limit = try parse(time)
+        guard let place = backups.lastIndex(where: { $0.name.time <= limit }) else {
             return nil
         }
-        if let earlier = backups[..<place].first(where: { $0.name.time > limit.wallTime }) {
+        if let earlier = backups[..<place].first(where: { $0.name.time > limit }) {
             throw ToolError(
                 "a clock was wrong: \(earlier.name) was made before \(backups[place].name), so "
                     + "--at cannot select a backup; give the URL of a backup file")

@@ -32,6 +32,7 @@ enum SnapshotList {
         try ResultFormat.check(invocation)
         let store = try StoreAccess(invocation).store()
         var rows: [[String]] = []
+        var periodRows: [[String]] = []
         let identities = try BackupSource.identities(invocation)
         var verdicts: Set<Verdict> = []
         do throws(BackupError) {
@@ -51,16 +52,30 @@ enum SnapshotList {
                 }
                 rows.append(row)
             }
+            for line in BackupLine.all(in: backups) {
+                for period in try await LineArchive(line, in: store).periods {
+                    guard var row = row(for: period, of: line) else { continue }
+                    if invocation.isOn("check") {
+                        let verdict = await verdict(on: period, in: store, identities)
+                        verdicts.insert(verdict)
+                        row.append(verdict.rawValue)
+                    }
+                    periodRows.append(row)
+                }
+            }
         } catch {
             throw ToolError("\(error)")
         }
         let headings = ["name", "time", "revision", "size", "cluster", "line", "check"]
         switch invocation.text("write-out") {
         case "simple":
-            ToolOutput.write(rows.map { $0.joined(separator: ", ") + "\n" }.joined())
+            ToolOutput.write((rows + periodRows).map { $0.joined(separator: ", ") + "\n" }.joined())
         case "table":
             let count = invocation.isOn("check") ? 7 : 6
             ToolOutput.write(ResultTable.text(Array(headings.prefix(count)), rows))
+            if periodRows.isEmpty { break }
+            let titles = ["archive", "from", "to", "revisions", "size", "line", "check"]
+            ToolOutput.write(ResultTable.text(Array(titles.prefix(count)), periodRows))
         case let format: throw ResultFormat.unsupported(format)
         }
         if rows.isEmpty { ToolOutput.note("there are no backups", ["url": store.url]) }
@@ -68,6 +83,44 @@ enum SnapshotList {
             ToolOutput.note("to check the content of encrypted backups, give --identity-file")
         }
         return verdicts.isSubset(of: [.ok, .unchanged]) ? 0 : ToolExit.failure
+    }
+
+    /// Returns the row of a period; `nil` if it has no segments.
+    private static func row(for period: ArchivePeriod, of line: BackupLine) -> [String]? {
+        guard let last = period.lastSegment else { return nil }
+        let backup = period.backups.first?.name
+        // The time in a backup's name is rounded down.
+        let start = backup?.time.advanced(bySeconds: 1) ?? period.segments[0].name.start
+        return [
+            backup == nil ? "after a gap" : "restorable", CivilDate(start).text(),
+            CivilDate(max(start, last.end)).text(decimals: 3),
+            "\(backup.map { "\($0.revision)" } ?? "up") to \(last.revision)",
+            SizeText.text(period.segments.reduce(0) { $0 + $1.file.size }), line.id,
+        ]
+    }
+
+    /// Checks the segments of a period, and prints the error of the first bad one.
+    private static func verdict(
+        on period: ArchivePeriod, in store: any BackupStore, _ identities: [AgeKey]
+    ) async -> Verdict {
+        let progress = ProgressLine("checking the archive", unit: "segments")
+        defer { progress.finish() }
+        var verdict = Verdict.ok
+        do throws(BackupError) {
+            for (done, segment) in period.segments.enumerated() {
+                progress.advance(to: done, of: period.segments.count)
+                if segment.name.isEncrypted, identities.isEmpty {
+                    _ = try await store.content(of: segment.file, checksum: segment.name.checksum)
+                    verdict = .unchanged
+                } else {
+                    _ = try await store.read(segment, identities: identities)
+                }
+            }
+        } catch {
+            ToolOutput.note(error.description, level: "error")
+            return error.kind == .noKey ? .noKey : .damaged
+        }
+        return verdict
     }
 
     /// Checks a backup, and prints the error if there is one.

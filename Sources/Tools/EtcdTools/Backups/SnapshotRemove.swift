@@ -33,12 +33,20 @@ enum SnapshotRemove {
                     + "\(line.newest.name.cluster), and keeps "
                     + "\(line.backups.count - chosen.count).\n"
             )
+            let kept = line.backups.dropFirst(chosen.count).first?.name.index ?? .max
+            let segments = try await store.archive(of: id).compactMap(StoredSegment.init)
+                .count { !chosen.isEmpty && $0.name.last <= kept }
+            if segments > 0 {
+                ToolOutput.writeError("It also deletes their archive segments (\(segments)).\n")
+            }
             if DataLossReport.open(in: files).contains(where: { $0.line != id }) {
                 ToolOutput.writeError(
                     "Warning: a cluster has started without the data of earlier backups. Unless "
                         + "you have restored it, these may be the only copy.\n")
             }
             if !chosen.isEmpty, !invocation.isOn("yes") { try ToolInput.confirm("Delete them?") }
+            // The segments go first, because a line without backups can no longer be named.
+            if segments > 0 { try await store.removeSegments(of: id, through: kept) }
             for backup in chosen {
                 try await store.remove(backup.file)
                 ToolOutput.write("removed \(store.url)/\(backup.name)\n")

@@ -6,6 +6,7 @@ import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdMembership
+import Raft
 import RuntimeCore
 import RuntimePosix
 
@@ -51,7 +52,8 @@ struct RestoreCommand {
 
     /// The flags that etcdutl does not have.
     static let ownFlags =
-        [BackupSource.timeFlag, BackupSource.lineFlag] + ProgramCommand.memberRestoreOptions
+        ProgramCommand.restorePointOptions + [BackupSource.lineFlag]
+        + ProgramCommand.memberRestoreOptions
         + StoreAccess.flags
 
     private let invocation: ToolInvocation
@@ -71,6 +73,7 @@ struct RestoreCommand {
 
     /// The configuration of the member to restore; `nil` if only the flags describe that member.
     private var member: MemberSettings? {
+        if invocation.isGiven("output") { return nil }
         // The machine of a drill may have the settings of the store, but no member.
         let hasMember = ["name", "data-dir", "initial-advertise-peer-urls"].contains {
             access.member?[$0] != nil
@@ -100,14 +103,35 @@ struct RestoreCommand {
         invocation.values(flag).last.flatMap { $0.isEmpty ? nil : $0 }
     }
 
+    /// Throws if the flags that select the state, or `--output`, contradict other arguments.
+    private func checkChoice(of source: String) throws(ToolError) {
+        let points = ["at", "revision", "index"].filter(invocation.isGiven)
+        let forMembers = ["data-dir", "initial-cluster", "bump-revision", "move-aside", "dry-run"]
+        let problem: String
+        if !BackupSource.isURL(source),
+            let flag = (points + ["line"]).first(where: invocation.isGiven)
+        {
+            problem = "--\(flag) selects a backup of a URL, such as file:///PATH"
+        } else if BackupSource.namesFile(source), let flag = points.first {
+            problem = "--\(flag) needs the URL of the store, without the name of a backup"
+        } else if points.count > 1 {
+            problem = "give only one of --at, --revision and --index"
+        } else if invocation.isGiven("output"), given("output") == nil {
+            problem = "--output is empty"
+        } else if invocation.isGiven("output"),
+            let flag = forMembers.first(where: invocation.isGiven)
+        {
+            problem = "--output writes only a snapshot file, so it does not allow --\(flag)"
+        } else {
+            return
+        }
+        throw ToolError(problem, exitCode: ToolExit.badArguments)
+    }
+
     private func run() async throws(ToolError) -> Int32 {
         let source = try access.source()
         let isURL = BackupSource.isURL(source)
-        for flag in ["at", "line"] where !isURL && invocation.isGiven(flag) {
-            throw ToolError(
-                "--\(flag) selects a backup of a URL, such as file:///PATH",
-                exitCode: ToolExit.badArguments)
-        }
+        try checkChoice(of: source)
         let bump = invocation.unsigned("bump-revision")
         let isGiven = invocation.isGiven("bump-revision")
         if isGiven || !isURL, (bump > 0) != invocation.isOn("mark-compacted") {
@@ -117,7 +141,9 @@ struct RestoreCommand {
                     : "--mark-compacted is not allowed without --bump-revision > 0",
                 exitCode: ToolExit.badArguments)
         }
-        if isURL, given("data-dir") == nil, let problem = access.problem { throw problem }
+        if isURL, given("data-dir") ?? given("output") == nil, let problem = access.problem {
+            throw problem
+        }
         let target = try target()
         let identities = try BackupSource.identities(invocation)
         let members = try members()
@@ -125,18 +151,25 @@ struct RestoreCommand {
             isURL
             ? try await ProgressLine.duringRequest("listing \(source)") {
                 () async throws(ToolError) in
-                try await BackupSource(source, access, isShared: members.needsExplicitChoices)
+                try await BackupSource(
+                    source, access, identities: identities, isShared: members.needsExplicitChoices)
             } : nil
         let restore = SnapshotRestore(
             source: backup.map { "\($0.store.url)/\($0.file.name)" } ?? source, backup: backup,
             members: members, skipsDigest: invocation.isOn("skip-hash-check"),
             givenBump: isGiven ? bump : nil, skipsChecksums: invocation.isOn("skip-checksums"),
             identities: identities)
-        if invocation.isOn("dry-run") {
-            report(restore.source, try await restore.rehearse(), target)
+        if let path = given("output") {
+            let lines =
+                describe(restore, try await restore.export(to: path)) + ["saved:    \(path)"]
+            ToolOutput.write(lines.map { $0 + "\n" }.joined())
+        } else if invocation.isOn("dry-run") {
+            report(restore, try await restore.rehearse(), target)
         } else {
             let plan = try await restore.run(into: target)
-            if member != nil || !target.asides.isEmpty { report(restore.source, plan, target) }
+            if member != nil || !target.asides.isEmpty || plan.origin?.last != nil {
+                report(restore, plan, target)
+            }
         }
         return 0
     }
@@ -188,14 +221,28 @@ struct RestoreCommand {
 
     // MARK: Report
 
-    private func report(_ source: String, _ plan: SnapshotRestore.Plan, _ target: RestoreTarget) {
-        let cluster = plan.cluster
-        var lines = ["backup:   \(source)"]
+    /// Returns the lines that say which state was restored.
+    private func describe(_ restore: SnapshotRestore, _ plan: SnapshotRestore.Plan) -> [String] {
+        var lines = ["backup:   \(plan.origin?.url ?? restore.source)"]
+        if let last = plan.origin?.last {
+            lines.append(
+                "archive:  replayed up to index \(last.entry.index), revision \(last.revision), at "
+                    + CivilDate(last.time).text(decimals: 3))
+        }
         if let content = plan.content {
             lines.append("v3 keys:  \(content.v3Keys)")
             if content.v2Keys > 0 { lines.append("v2 keys:  \(content.v2Keys)") }
-            lines.append("revision: \(content.revision), raised by \(plan.bump)")
+            let raised = given("output") == nil ? ", raised by \(plan.bump)" : ""
+            lines.append("revision: \(content.revision)\(raised)")
         }
+        return lines
+    }
+
+    private func report(
+        _ restore: SnapshotRestore, _ plan: SnapshotRestore.Plan, _ target: RestoreTarget
+    ) {
+        let cluster = plan.cluster
+        var lines = describe(restore, plan)
         lines.append("member:   \(cluster.local.name) in \(target.directory.root)")
         lines.append("cluster:  \(cluster.list)")
         lines += target.asides.map { "old data: \($0)" }
@@ -206,16 +253,17 @@ struct RestoreCommand {
             lines.append(
                 "The other members (\(others.joined(separator: ", "))) need this command, once. "
                     + "Then start all members.")
-            lines.append("  " + commandForOthers(source, plan))
+            lines.append("  " + commandForOthers(plan.origin?.arguments ?? [restore.source], plan))
         }
         ToolOutput.write(lines.map { $0 + "\n" }.joined())
     }
 
     /// Returns a command that repeats every choice of this restore, so that the result depends
     /// neither on newer backups, nor on the member lists of the other machines.
-    private func commandForOthers(_ source: String, _ plan: SnapshotRestore.Plan) -> String {
-        var words = [
-            "etcd-swift", "snapshot", "restore", source, "--initial-cluster", plan.cluster.list,
+    private func commandForOthers(_ source: [String], _ plan: SnapshotRestore.Plan) -> String {
+        var words = ["etcd-swift", "snapshot", "restore"] + source
+        words += [
+            "--initial-cluster", plan.cluster.list,
             "--initial-cluster-token", plan.cluster.token, "--bump-revision", "\(plan.bump)",
         ]
         if plan.bump > 0 { words.append("--mark-compacted") }

@@ -39,6 +39,8 @@ struct SnapshotRestore {
         /// The amount by which the revision is raised.
         let bump: UInt64
         var content: BackupContent?
+        /// `nil` unless the restore has chosen among the backups of a store.
+        var origin: Origin?
     }
 
     let source: String
@@ -100,6 +102,31 @@ struct SnapshotRestore {
         }
     }
 
+    /// Writes the state as a snapshot file, like those of `snapshot save`. It keeps its revision.
+    func export(to path: String) async throws(ToolError) -> Plan {
+        let part = "\(path).\(UInt32.random(in: 0 ... .max)).part"
+        do {
+            if try files.info(path) != nil { throw ToolError("--output \(path) exists already") }
+            var plan = try await load(into: part)
+            plan.content = try BackupContent(of: part)
+            let file = try files.open(part, .readWrite, permissions: 0o600)
+            defer { file.close() }
+            let size = try file.size()
+            var digest = SHA256()
+            for offset in stride(from: 0, to: size, by: Self.chunkBytes) {
+                digest.update(data: try file.read(at: offset, count: Self.chunkBytes))
+            }
+            try file.write(Array(digest.finalize()), at: size)
+            try file.sync()
+            try files.rename(part, to: path)
+            try files.syncDirectory(parentPath(of: path))
+            return plan
+        } catch {
+            try? files.remove(part)
+            throw Self.toolError(error)
+        }
+    }
+
     private static func toolError(_ error: any Error) -> ToolError {
         (error as? FileError).map(ToolError.init) ?? error as? ToolError ?? ToolError("\(error)")
     }
@@ -107,22 +134,27 @@ struct SnapshotRestore {
     /// Writes the database of the backup to `path`, verifies it, and plans the new cluster.
     private func load(into path: String) async throws -> Plan {
         var hasDigest = true
-        if let backup {
+        var origin: Origin?
+        if let backup, let point = backup.point {
+            origin = try await reach(point, in: backup.store, at: path)
+        } else if let backup {
             try await fetch(backup.file, from: backup.store, to: path)
         } else if BackupSource.isEncrypted(source) {
             let (store, file) = try BackupSource.local(source)
             try await fetch(file, from: store, to: path)
         } else {
             hasDigest = try copyDatabase(to: path)
+            warnIfKeyIsUnused()
         }
-        // Only encryption makes the source longer than the database with its digest.
-        if !identities.isEmpty, let size = try backup?.file.size ?? files.info(source)?.size,
-            let copy = try files.info(path), size <= copy.size + Self.digestBytes
-        {
-            ToolOutput.note("the backup is not encrypted, so the key was not tested", level: "warn")
-        }
-        try verifyPages(of: path)
-        return try plan(for: path, hasDigest: hasDigest)
+        if origin == nil { try verifyPages(of: path) }
+        var plan = try plan(for: path, hasDigest: hasDigest)
+        plan.origin = origin
+        return plan
+    }
+
+    private func warnIfKeyIsUnused() {
+        if identities.isEmpty { return }
+        ToolOutput.note("the backup is not encrypted, so the key was not tested", level: "warn")
     }
 
     /// Chooses the members and the revision for the database at `path`.
@@ -167,7 +199,7 @@ struct SnapshotRestore {
 
     /// Verifies the checksums of the copied database. With `--skip-checksums`, deletes the
     /// checksums instead.
-    private func verifyPages(of path: String) throws {
+    func verifyPages(of path: String) throws {
         if skipsChecksums {
             ToolOutput.note(
                 "ignoring the checksums; keys may be wrong or missing", ["path": source],
@@ -198,7 +230,7 @@ struct SnapshotRestore {
 
     /// Downloads and decrypts a backup. Verifies the digest at its end, and leaves the digest out
     /// of the copy.
-    private func fetch(_ file: StoredFile, from store: any BackupStore, to path: String)
+    func fetch(_ file: StoredFile, from store: any BackupStore, to path: String)
         async throws
     {
         let output = try files.open(path, .replace, permissions: 0o600)
@@ -210,6 +242,8 @@ struct SnapshotRestore {
             progress.advance(to: offset + bytes.count, of: file.size)
         }
         try output.sync()
+        // Only encryption makes the file longer than the database with its digest.
+        if try file.size <= output.size() + Self.digestBytes { warnIfKeyIsUnused() }
     }
 
     /// Copies the source file to `path`. Verifies the digest at its end unless `skipsDigest` is

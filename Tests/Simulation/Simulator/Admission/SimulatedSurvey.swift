@@ -1,7 +1,7 @@
 //  The requests of `Admission` to the peer ports of other machines.
 
 import EtcdAdmission
-import EtcdBackend
+package import EtcdBackend
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
@@ -145,7 +145,7 @@ extension SimulatedCluster {
 
 extension BackendSnapshot {
     /// The database as a file; `nil` if it cannot be read.
-    var image: [UInt8]? {
+    package var image: [UInt8]? {
         var bytes = [UInt8](repeating: 0, count: imageBytes)
         let isWhole = bytes.withUnsafeMutableBytes { buffer in
             (try? readImage(at: 0, into: buffer)) == buffer.count

@@ -10,6 +10,8 @@ struct BackupPlan: Sendable {
     var fails = false
     var fills = false
     var damages = false
+    /// The size of each member's `ArchiveBuffer`; `nil` without an archive.
+    var archiveBytes: Int?
 
     /// Returns `nil` for a run without backups.
     static func draw(_ random: inout RandomSource, for plan: SimulationPlan) -> BackupPlan? {
@@ -22,15 +24,16 @@ struct BackupPlan: Sendable {
                 .all, .newest(1), .newest(3), .newest(6), .age(nanoseconds: 4_000_000_000),
             ]
             return BackupPlan(
-                intervalNanoseconds: random.oneIn(4) ? 2_000_000_000 : 1_000_000_000,
+                intervalNanoseconds: random.oneIn(3) ? 4_000_000_000 : 1_000_000_000,
                 retention: retentions[random.below(retentions.count)], fails: random.oneIn(2),
-                fills: random.oneIn(2), damages: random.oneIn(2))
+                fills: random.oneIn(2), damages: random.oneIn(2),
+                archiveBytes: random.oneIn(2) ? 16 << 10 : ArchiveBuffer.standardBytes)
         default: return nil
         }
     }
 
     var summary: String {
         " backups=\(intervalNanoseconds / 1_000_000_000)s/\(retention) storeFails=\(fails) "
-            + "storeFills=\(fills) storeDamages=\(damages)"
+            + "storeFills=\(fills) storeDamages=\(damages) archive=\(archiveBytes ?? 0)"
     }
 }

@@ -1,8 +1,11 @@
 //  Scheduled backups by the production code in each process, into a store with faults.
 
+import EtcdBackend
 import EtcdBackupPolicy
+import EtcdMVCC
 import EtcdReplica
 import EtcdRequests
+import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore
@@ -23,6 +26,8 @@ final class SimulatedBackups {
         var look: SimulatedStore.Look
         /// The backup for whose check the procedure waits.
         var checked: BackupName?
+        /// The pinned database, if the run has an archive.
+        var image: [UInt8]?
 
         init(wall: WallTime) { look = SimulatedStore.Look(began: 0, wall: wall) }
     }
@@ -34,6 +39,7 @@ final class SimulatedBackups {
     private let calls: SimulatedCalls
     private var random: RandomSource
     private var store: SimulatedStore
+    private var archive = SimulatedArchive()
     private var failsUntil: UInt64 = 0
     private var healedAt: UInt64?
     /// By member: the last process that has started its procedure.
@@ -47,6 +53,7 @@ final class SimulatedBackups {
         self.random = random.split()
         calls = SimulatedCalls(portNumber: 991, cluster: cluster)
         store = SimulatedStore(clusterID: cluster.clusterID)
+        if plan.archiveBytes != nil { cluster.occurrences[.archive] += 1 }
         supervise()
     }
 
@@ -54,6 +61,14 @@ final class SimulatedBackups {
     var hasNewBackup: Bool {
         guard let healedAt else { return false }
         return store.present.contains { $0.savedAt > healedAt && $0.corruptedAt == .max }
+    }
+
+    /// Whether the cluster's last revision can be restored.
+    var isArchived: Bool {
+        guard plan.archiveBytes != nil else { return true }
+        guard let period = archive.periods(in: store).last else { return false }
+        let oracle = cluster.checkers.oracle
+        return !period.backups.isEmpty && period.revision == oracle.revision(at: oracle.index)
     }
 
     private var now: UInt64 { cluster.time.now }
@@ -69,6 +84,10 @@ final class SimulatedBackups {
                 else { continue }
                 try start(in: member, process)
             }
+            if plan.archiveBytes != nil, now < (healedAt ?? now) + 3_000_000_000 {
+                if let process = cluster.running.first?.process { archive.observe(process) }
+                if random.oneIn(15) { try archive.checkRestore(in: store, cluster, &random) }
+            }
             if cluster.isHealed {
                 store.capacity = .max
                 healedAt = healedAt ?? now
@@ -81,12 +100,15 @@ final class SimulatedBackups {
 
     private func start(in member: SimulatedMember, _ process: SimulatedMember.Process) throws {
         let (replica, connectivity) = (process.replica, process.connectivity)
+        let status = replica.configuration.archive.map {
+            ArchiveStatus($0, intervalNanoseconds: 300_000_000)
+        }
         let procedure = BackupProcedure(
             BackupProcedure.Settings(
                 url: "store", intervalNanoseconds: plan.intervalNanoseconds,
                 retention: mutation == .keepsTooFewBackups ? .newest(2) : plan.retention),
             metrics: BackupMetrics(intervalNanoseconds: plan.intervalNanoseconds),
-            random: random.split(), clock: member.clock, logger: .silent,
+            archive: status, random: random.split(), clock: member.clock, logger: .silent,
             slot: { replica.backupSlot { connectivity.activeSince($0) != nil } },
             suspects: { replica.backupSuspects })
         let (host, state) = (cluster.host(member), State(wall: member.clock.now().wall))
@@ -95,6 +117,46 @@ final class SimulatedBackups {
             perform: { [self] query, resume in
                 perform(query, Job(member: member, host: host, state: state, resume: resume))
             })
+        guard let status else { return }
+        let uploads = ArchiveProcedure(
+            status, random: random.split(), logger: .silent,
+            delay: { replica.archiveDelay { connectivity.activeSince($0) != nil } },
+            lineage: { replica.backupLineage })
+        try host.drive(
+            uploads,
+            perform: { [self] query, resume in
+                if status.requestsBackup { cluster.occurrences[.archiveGap] += 1 }
+                try perform(query, by: member, host, resume)
+            })
+    }
+
+    private func perform(
+        _ query: ArchiveProcedure.Query, by member: SimulatedMember, _ host: SimulatedHost,
+        _ resume: @escaping (ArchiveProcedure.Event) throws -> Void
+    ) throws {
+        let failure = ArchiveProcedure.Event.failed(BackupError("no response"))
+        func request(_ effect: @escaping () -> ArchiveProcedure.Event) {
+            host.after(latency()) { [self] in
+                let response = isLost() ? failure : effect()
+                host.after(latency()) { [self] in try resume(isLost() ? failure : response) }
+            }
+        }
+        switch query {
+        case .listBackups: request { [self] in .backups(store.present.map(\.backup)) }
+        case .listArchive(_, let index):
+            request { [self] in
+                .files(archive.segments.filter { $0.name.last >= index }.map(\.file))
+            }
+        case .save(let segment):
+            let redacted = member.process!.replica.withoutCredentials(segment)
+            request { [self] in store.capacity == .max ? .saved(archive.save(redacted)) : failure }
+        case .catchUp:
+            calls.send(to: member, { $0.reads.linearizableBarrier(address: $1) }) { result in
+                host.after(0) { try resume((try? result.get()) == nil ? failure : .done) }
+            }
+        case .close, .propose:
+            throw Violation(description: "m\(member.number) rejects the archive of its own cluster")
+        }
     }
 
     // MARK: faults
@@ -172,8 +234,7 @@ final class SimulatedBackups {
             job.state.look = SimulatedStore.Look(began: now, wall: job.host.clock.now().wall)
             request(job) { [self] in .backups(store.present.map(\.backup)) }
         case .readLineage: readLineage(job)
-        case .openDatabase:
-            respond(.opened(size: SimulatedStore.fileBytes, corruption: []), to: job)
+        case .openDatabase: openDatabase(job)
         case .save(let name): request(job) { [self] in try save(name, job) }
         case .check(let file):
             job.state.checked = BackupName(file.name)
@@ -182,8 +243,39 @@ final class SimulatedBackups {
             let free = max(0, store.capacity - store.usedBytes)
             respond(.free(bytes: random.oneIn(2) ? free : nil), to: job)
         case .remove(let file): request(job) { [self] in try remove(file.name, job) }
+        case .removeSegments(let oldest):
+            request(job) { [self] in try removeSegments(before: oldest, job) }
         case .propose(let branch): job.member.process?.handler.maintenance.propose(branch)
         }
+    }
+
+    private func openDatabase(_ job: Job) {
+        let opened = BackupProcedure.Event.opened(size: SimulatedStore.fileBytes, corruption: [])
+        guard plan.archiveBytes != nil, let process = job.member.process else {
+            return respond(opened, to: job)
+        }
+        let address = process.procedures.address { [self] reply in
+            guard case .database(let pinned) = reply else {
+                return respond(Self.unavailable, to: job)
+            }
+            job.state.image = pinned.image
+            respond(job.state.image == nil ? Self.unavailable : opened, to: job)
+        }
+        if process.handler.maintenance.openDatabase(address: address) != nil {
+            respond(Self.unavailable, to: job)
+        }
+    }
+
+    private func removeSegments(before oldest: BackupName, _ job: Job) throws
+        -> BackupProcedure.Event
+    {
+        let known = store.present.filter { 0 < $0.savedAt && $0.savedAt < job.state.look.began }
+        if let needing = known.first(where: { $0.index < oldest.index }) {
+            throw Violation(
+                description: "m\(job.member.number) removes the segments of \(needing.backup.name)")
+        }
+        archive.removeSegments(through: oldest.index)
+        return .done
     }
 
     private func readLineage(_ job: Job) {
@@ -211,6 +303,7 @@ final class SimulatedBackups {
         cluster.trace.add(now, job.member.number, "saves \(name)")
         cluster.occurrences[.savedBackup] += 1
         store.write(file, at: now)
+        archive.images[name] = job.state.image
         // It may replace a damaged file of the same name.
         job.state.look.corrupted.remove(name)
         let rarity = mutation == .trustsCorruptedBackups ? 2 : 5

@@ -49,6 +49,10 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case storeError = "errors of the backup store"
     case expiredBackup = "backups removed by the retention"
     case earlyRemoval = "backups removed from a full store"
+    case archive = "runs with an archive"
+    case restoredPoint = "restores to a point in time"
+    case overlappingSegments = "replays of overlapping segments"
+    case archiveGap = "requests for a backup after a gap in the archive"
 
     case flippedBit = "flipped bits"
     case zeroedSector = "zeroed sectors"

@@ -7,6 +7,15 @@ struct BackupRules {
     /// Returns the backup settings; `nil` if backups are off or a setting is invalid.
     func check() -> BackupSettings? {
         let url = settings.text("backup-url")
+        let archive = UInt64(settings.nanoseconds("backup-archive-interval"))
+        if archive > 0, url.isEmpty {
+            findings.error(
+                "backup-archive-interval", "--backup-archive-interval needs --backup-url")
+        } else if archive > 0, !(1_000_000_000...3_600_000_000_000).contains(archive) {
+            findings.error(
+                "backup-archive-interval", "--backup-archive-interval must be 0, or from 1s to 1h",
+                suggesting: "10s")
+        }
         if url.isEmpty { return nil }
         let location = value("backup-url") { () throws(ValueError) in try BackupLocation(url) }
         let text = settings.text("backup-retention")
@@ -25,9 +34,11 @@ struct BackupRules {
                 "backup-interval", "--backup-interval must be at least 1s", suggesting: "1h")
         }
         guard let location, let retention, let s3, let recipients else { return nil }
-        return BackupSettings(
+        var result = BackupSettings(
             location: location, intervalSeconds: seconds, retention: retention, s3: s3,
             recipients: recipients)
+        result.archiveNanoseconds = archive > 0 ? archive : nil
+        return result
     }
 
     /// Returns the result of `read`. If it throws, reports the error for the setting `name` and
