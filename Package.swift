@@ -601,7 +601,8 @@ folder(
             [
                 "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdCommandLine", "EtcdConfig",
                 "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdStateMachine",
-                "EtcdLease", "EtcdReplica", "EtcdTools", "EtcdWAL", "Raft", "RuntimeCore",
+                "EtcdAuth", "EtcdLease", "EtcdReplica", "EtcdTools", "EtcdWAL", "Raft",
+                "RuntimeCore",
                 "RuntimePosix", "Simulator", logging,
                 .product(name: "Crypto", package: "swift-crypto"),
             ]),

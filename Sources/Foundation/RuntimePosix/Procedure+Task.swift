@@ -12,6 +12,7 @@ extension Procedure {
         let clock = SystemClock()
         while true {
             if let outcome = try await wake(by: clock, perform) { return outcome }
+            try Task.checkCancellation()
             guard let wakeAt else { preconditionFailure("the procedure waits for nothing") }
             try await Task.sleep(for: .nanoseconds(wakeAt.nanoseconds(since: clock.monotonic())))
         }

@@ -209,6 +209,7 @@ struct BackupInventory: Sendable {
         metrics.update {
             $0.otherLines = others.count
             $0.revisionWentBack = !linesAhead.isEmpty
+            if others.isEmpty { $0.isBehindArchive = false }
         }
     }
 }

@@ -20,6 +20,8 @@ package final class BackupMetrics: Sendable {
         var unusable = 0
         var otherLines = 0
         var revisionWentBack = false
+        /// Whether the archive of a line that this member has left had a higher revision.
+        var isBehindArchive = false
         var lossReport = LossReport.absent
         var isStoreFull = false
     }
@@ -47,7 +49,8 @@ package final class BackupMetrics: Sendable {
     /// Whether the cluster lacks data that a backup has, and no operator has dismissed that.
     package var reportsLoss: Bool {
         values.withLock {
-            $0.lossReport == .open || $0.lossReport == .absent && $0.revisionWentBack
+            $0.lossReport == .open
+                || $0.lossReport == .absent && ($0.revisionWentBack || $0.isBehindArchive)
         }
     }
 

@@ -197,7 +197,10 @@ package struct BackupProcedure: Procedure {
 
     private mutating func beginAttempt() -> Step {
         attempt.time = now.wall
-        if let index = archive?.takeBackupRequest() { (requiredIndex, completed) = (index, nil) }
+        if let index = archive?.takeBackupRequest() {
+            requiredIndex = index
+            completed = nil
+        }
         guard let (position, voters) = slot() else { return sleepBriefly() }
         attempt.position = position
         attempt.voters = voters

@@ -52,7 +52,8 @@ extension AuthStore {
             let password =
                 options.noPassword
                 ? .empty
-                : try hashToKeep(request.password, request.hashedPassword, request.name)
+                : try hashToKeep(
+                    request.password, request.hashedPassword, request.name, state.revision)
             let user = User(
                 name: Bytes(request.name), password: password, roles: [], options: options)
             AuthStore.set(user, Bytes(request.name), &state, backend)
@@ -85,7 +86,7 @@ extension AuthStore {
             guard var user = state.users[Bytes(request.name)] else { throw .userNotFound }
             if user.options?.noPassword != true {
                 user.password = try hashToKeep(
-                    request.password, request.hashedPassword, request.name)
+                    request.password, request.hashedPassword, request.name, state.revision)
             }
             AuthStore.set(user, Bytes(request.name), &state, backend)
             state.tokens.discard(user: Bytes(request.name))
@@ -251,11 +252,16 @@ extension AuthStore {
     /// Returns the password hash to store. Raft entries from etcd before 3.5 contain the password
     /// instead of a hash, so it is hashed here. If the entry has neither, the hash is empty, and no
     /// password matches it.
-    func hashToKeep(_ password: String, _ hashed: String, _ user: String)
+    private func hashToKeep(
+        _ password: String, _ hashed: String, _ user: String, _ revision: UInt64
+    )
         throws(AuthError) -> Bytes
     {
         if !password.isEmpty, hashed.isEmpty {
-            guard let hash = PasswordHash.derive(password, user: user, cost: bcryptCost) else {
+            guard
+                let hash = PasswordHash.derive(
+                    password, seed: "\(revision) \(user)", cost: bcryptCost)
+            else {
                 throw .noPasswordUser
             }
             return hash

@@ -9,7 +9,8 @@ extension AuthStore {
     private static let keyRequestTags: [UInt8] = [0x22, 0x2A, 0x32]
 
     /// Returns the data of a normal Raft entry without its plain password or token. The result has
-    /// the same effect on the database. May run bcrypt; never call it on an event loop.
+    /// the same effect on the database, apart from the salt of a hash.
+    /// May run bcrypt; never call it on an event loop.
     package func withoutCredentials(_ data: Bytes) -> Bytes {
         guard !data.isEmpty, !Self.keyRequestTags.contains(data[0]),
             case .internalRequest(var request)? = try? EntryPayload.decode(data)
@@ -18,10 +19,10 @@ extension AuthStore {
         case .authenticate(let login):
             request.kind = .authenticate(InternalAuthenticateRequest(name: login.name))
         case .authUserAdd(var user):
-            replace(&user.password, by: &user.hashedPassword, of: user.name)
+            replace(&user.password, by: &user.hashedPassword)
             request.kind = .authUserAdd(user)
         case .authUserChangePassword(var user):
-            replace(&user.password, by: &user.hashedPassword, of: user.name)
+            replace(&user.password, by: &user.hashedPassword)
             request.kind = .authUserChangePassword(user)
         default: return data
         }
@@ -30,9 +31,11 @@ extension AuthStore {
         return Bytes(redacted)
     }
 
-    private func replace(_ password: inout String, by hashed: inout String, of user: String) {
-        // A rejected password becomes an invalid hash, which is rejected, too.
-        hashed = (try? hashToKeep(password, hashed, user)).map(PasswordHash.base64) ?? "-"
+    private func replace(_ password: inout String, by hashed: inout String) {
+        if !password.isEmpty, hashed.isEmpty {
+            // A rejected password becomes an invalid hash, which is rejected, too.
+            hashed = PasswordHash.make(password, cost: bcryptCost).map(PasswordHash.base64) ?? "-"
+        }
         password = ""
     }
 }

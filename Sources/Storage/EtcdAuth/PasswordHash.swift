@@ -23,10 +23,11 @@ package enum PasswordHash {
         hash(password, setting: setting(cost: cost, salt: nil))
     }
 
-    /// Returns a bcrypt hash whose salt is derived from the user and the password. Raft entries of
-    /// old etcd releases contain the password itself, and must give the same hash on every member.
-    package static func derive(_ password: String, user: String, cost: Int) -> Bytes? {
-        let digest = SHA256.hash(data: Array((user + "\0" + password).utf8))
+    /// Returns a bcrypt hash whose salt is derived from `seed`. Raft entries of old etcd releases
+    /// contain the password itself, and must give the same hash on every member. A hash shows its
+    /// salt, so the seed must not depend on the password.
+    package static func derive(_ password: String, seed: String, cost: Int) -> Bytes? {
+        let digest = SHA256.hash(data: Array(seed.utf8))
         return hash(password, setting: setting(cost: cost, salt: Array(digest.prefix(16))))
     }
 

@@ -16,6 +16,7 @@ from harness import eventually
 from test_backup import content, listed, metric, restored
 from test_backup_drill import configuration, new_key, restore
 from test_backup_safety import put
+from test_diagnose import diagnose
 from v3_client import Client
 from v3_reference import ETCD34, ETCDUTL35, HAVE34, HAVE35, WHY34, WHY35
 
@@ -118,6 +119,18 @@ def test_one_member_among_etcd(closing, tmp_path):
 
 
 @pytest.mark.long
+def test_store_that_is_gone(start):
+    """The member serves, reports the lag, and stops normally while an upload waits for its next attempt."""
+    member = start(flags=[*archiving("s3://bucket"), "--backup-s3-endpoint", f"http://127.0.0.1:{harness.free_port()}"],
+                   environment={"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"})
+    put(member, 3)
+    eventually(lambda: metric(member, "archive_lag_seconds") > 9, 40, "a lag")
+    assert diagnose("--endpoints", member.client)["archive-lags"]["severity"] == "problem"
+    member.terminate()
+    assert member.wait_exit() == 0
+
+
+@pytest.mark.long
 def test_new_periods(start, closing, tmp_path):
     """An emptied store gets a backup long before the next scheduled one. A forced cluster begins a new line."""
     url = f"file://{tmp_path}/backups"
@@ -126,7 +139,10 @@ def test_new_periods(start, closing, tmp_path):
     shutil.rmtree(tmp_path / "backups")
     put(member, 3)
     await_archive(member)
+    put(member, 2)
+    await_archive(member)
     line, before = listed(url)[0][0][5], content(member)
+    assert "revision: 6," in restore(member, "--dry-run", "--at", listed(url)[0][-1][2]).stdout
     member.terminate()
     member.start(["--force-new-cluster"]).wait_ready()
     await_archive(member)

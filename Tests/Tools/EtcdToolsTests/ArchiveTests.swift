@@ -1,6 +1,7 @@
 //  Point-in-time recovery, from the apply role to the restored database. The numbers in the titles
 //  are issues of gardener/etcd-backup-restore, which replays watch events instead of Raft entries.
 
+import EtcdAuth
 import EtcdBackend
 import EtcdBackup
 import EtcdCommandLine
@@ -88,7 +89,7 @@ import Testing
         #expect(try await restore { try $0.point(index: 9) }.v3.lessor.keys(of: 7) == [[1]])
     }
 
-    @Test("Users and roles are restored exactly, from segments without passwords and tokens")
+    @Test("Users and roles are restored from segments without passwords and tokens")
     func credentials() async throws {
         member.apply(
             .authUserAdd(AuthUserAddRequest(name: "u", password: "secret-1")),
@@ -106,7 +107,11 @@ import Testing
         let stored = try await member.store.read(file.name, at: 0, count: file.size)
         let text = Bytes(try Gzip.decompressed(Bytes(stored), bytesMax: 1 << 20)).text
         #expect(text.contains("role") && !text.contains("secret"))
-        try await expectEqualRestore()
+        let auth = try await restore().v3.auth
+        #expect(try auth.userNames == ["u", "v"] && auth.roles(of: "u") == ["role"])
+        #expect(auth.revision == member.fixture.v3.auth.revision)
+        #expect(PasswordHash.matches("secret-2", auth.passwordHash(of: "u") ?? .empty))
+        #expect(auth.passwordHash(of: "v") == Bytes("hash"))
     }
 
     @Test("Overlapping segments are harmless, and stand in for each other (1043)")
@@ -166,7 +171,38 @@ import Testing
         #expect(replay.v3.views.backend.inUseBytes < 4 << 20)
     }
 
+    @Test("A backup with wrong keys is noticed, and an earlier one is used")
+    func wrongBackup() async throws {
+        try await member.upload()
+        let wrong = try ArchivingMember(place)
+        wrong.apply(.put(PutRequest(key: Bytes("k2"), value: [9])))
+        try await wrong.backUp()
+        try await addSegments(1)
+        try await expectEqualRestore()
+    }
+
+    @Test("The salt of a plain password in the Raft log does not reveal the password")
+    func salt() throws {
+        let salts = try ["one", "two"].map { password in
+            let member = try ArchivingMember(place)
+            member.apply(.authUserAdd(AuthUserAddRequest(name: "u", password: password)))
+            return try #require(member.fixture.v3.auth.passwordHash(of: "u")).prefix(29)
+        }
+        #expect(salts[0] == salts[1])
+    }
+
     // MARK: Errors
+
+    @Test("A time in a gap is an error, even if the gap has no revision")
+    func timeInGap() async throws {
+        try await addSegments(1)
+        member.apply(.authRoleAdd(AuthRoleAddRequest(name: "role")))
+        try await member.upload()
+        try await member.backUp()
+        try await member.store.remove(addSegments(1)[1].file.name)
+        #expect(await outcome(at: 20).contains("is --index 4"))
+        #expect(await outcome() == "8")
+    }
 
     @Test(
         "A bad segment is an error that names the last point before it",
@@ -253,6 +289,15 @@ import Testing
         try await expectEqualRestore(to: small)
     }
 
+    @Test("An upload that the store has corrupted and kept is repeated")
+    func corruptedUpload() async throws {
+        member.corruptsUploads = true
+        try await addSegments(1)
+        member.corruptsUploads = false
+        try await addSegments(1)
+        try await expectEqualRestore()
+    }
+
     @Test("A deleted segment is noticed", arguments: [0, 1])
     func deletedSegment(position: Int) async throws {
         try await member.store.remove(addSegments(2)[position].file.name)
@@ -270,6 +315,9 @@ import Testing
         try await copy.upload()
         #expect(try await addSegments(1).count == 1)
         #expect(copy.queries.last == "propose" && member.queries.last == "propose")
+        #expect(await outcome().contains("two clusters have used"))
+        try await copy.upload()
+        #expect(copy.status.backups.reportsLoss == (puts == 1), "an older copy lacks writes")
     }
 
     @Test("A segment stays while a backup needs one of its entries")

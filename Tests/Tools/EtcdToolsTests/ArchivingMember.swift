@@ -28,6 +28,7 @@ final class ArchivingMember {
     /// The names of the procedure's queries, such as `save`.
     var queries: [String] = []
     var isCutOff = false
+    var corruptsUploads = false
     /// How many seconds the wall clock is ahead.
     var skew: Int64 = 0
     /// Is added to the IDs of requests, which differ between a cluster and its copy.
@@ -39,7 +40,8 @@ final class ArchivingMember {
     init(_ place: ToolDirectory, bufferBytes: Int = ArchiveBuffer.standardBytes) throws {
         store = try BackupStores.open(.directory("\(place.root)/store"))
         status = ArchiveStatus(
-            ArchiveBuffer(bytesMax: bufferBytes), intervalNanoseconds: 10_000_000_000)
+            ArchiveBuffer(bytesMax: bufferBytes), intervalNanoseconds: 10_000_000_000,
+            backups: BackupMetrics(intervalNanoseconds: 1))
         fixture = ReplicaFixture(
             settings: V3State.Settings(minimumLeaseSeconds: 5, bcryptCost: 4),
             archive: status.buffer)
@@ -110,10 +112,15 @@ final class ArchivingMember {
             return .files(try await store.archive(of: line, from: index))
         case .save(var segment):
             segment = fixture.replica.withoutCredentials(segment)
-            return .saved(try await store.save(SegmentFile(segment, recipients: [])))
+            let file = try await store.save(SegmentFile(segment, recipients: []))
+            guard corruptsUploads else { return .saved(file) }
+            try await store.write(file.name, text: "garbage")
+            return .failed(BackupError("garbage", kind: .corrupted))
         case .close(let line): try await store.write(SegmentName.closure(line), text: "closed")
         case .catchUp: break
-        case .propose: return nil
+        case .propose(let branch):
+            apply(LineageChange(branch: branch).request)
+            return nil
         }
         return .done
     }

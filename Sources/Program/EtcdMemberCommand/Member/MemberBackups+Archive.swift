@@ -29,7 +29,7 @@ extension MemberBackups {
         _ = try? await procedure.drive { await perform($0, in: store) }
     }
 
-    /// Uploads the changes that the archive still lacks. Call it after the replica has stopped.
+    /// Uploads the entries that the archive still lacks. Call it after the replica has stopped.
     func finishArchive() async {
         guard let archive, let store = try? openStore() else { return }
         let upload = Task {
@@ -42,7 +42,7 @@ extension MemberBackups {
                         default: await perform(query, in: store)
                         }
                     }
-                } while archive.buffer.extent.waitingSince != nil && !Task.isCancelled
+                } while archive.buffer.extent.bytes > 0 && !Task.isCancelled
                     && procedure.wakeAt.map({ $0 <= clock.monotonic() }) == true
                 return nil
             }
@@ -108,7 +108,8 @@ extension MemberBackups {
         if free > reserve { return }
         throw BackupError(
             "\(path) has \(SizeText.text(free)) free, and the archive leaves "
-                + "\(SizeText.text(reserve)) for backups\(isShared ? " and the member's data" : "")",
+                + "\(SizeText.text(reserve)) for backups"
+                + (isShared ? " and the member's data" : ""),
             kind: .full)
     }
 }

@@ -103,13 +103,14 @@ struct MemberComponents: Sendable {
             health.followDefragmentation(of: handler, logger: logger)
         }
         if let settings = config.backup {
+            let metrics = BackupMetrics(
+                intervalNanoseconds: settings.intervalNanoseconds,
+                recipients: settings.recipients.map(\.bytes))
             backups = MemberBackups(
-                settings: settings,
-                metrics: BackupMetrics(
-                    intervalNanoseconds: settings.intervalNanoseconds,
-                    recipients: settings.recipients.map(\.bytes)),
+                settings: settings, metrics: metrics,
                 archive: replica.configuration.archive.map {
-                    ArchiveStatus($0, intervalNanoseconds: settings.archiveNanoseconds ?? 0)
+                    ArchiveStatus(
+                        $0, intervalNanoseconds: settings.archiveNanoseconds ?? 0, backups: metrics)
                 },
                 dataPaths: [replica.configuration.snapshotDirectory, config.walDirectory],
                 replica: replica, transport: transport, handler: handler, loop: loops.next(),

@@ -65,6 +65,10 @@ package struct ArchiveProcedure: Procedure {
     /// The number of turns in this line that have got a listing.
     private var turns = 0
     private var consecutiveFailures = 0
+    /// Whether the line that this member leaves has a higher revision than the member.
+    private var lacksWrites = false
+    /// The first index of an upload that the store has corrupted, and may have refused to delete.
+    private var corruptedFrom: UInt64?
     /// When to take a turn although no change is due.
     private var turnAt: Instant? = Instant(nanoseconds: 0)
     /// When to request a backup; `nil` unless this member has begun a period that has none.
@@ -75,7 +79,8 @@ package struct ArchiveProcedure: Procedure {
     private var lastGap = Instant(nanoseconds: 0)
 
     /// - Parameters:
-    ///   - delay: returns for how many intervals a change waits for this member's turn.
+    ///   - delay: returns for how many intervals a change waits for this member's turn: at least 1,
+    ///     or 0 to upload all entries at once.
     ///   - lineage: returns the member's present state, without waiting.
     package init(
         _ status: ArchiveStatus, random: RandomSource, logger: Logger,
@@ -104,7 +109,9 @@ package struct ArchiveProcedure: Procedure {
             return request(.listArchive(line: line, from: from), .listingArchive(backups))
         case (.listingArchive(let backups), .files(let files)):
             if files.contains(where: { $0.name == SegmentName.closure(line) }) { return leave() }
-            let segments = files.compactMap(StoredSegment.init)
+            let segments = files.compactMap(StoredSegment.init).filter {
+                $0.name.first != corruptedFrom
+            }
             if isAhead(segments) { return request(.catchUp, .catchingUp(backups, segments)) }
             return examine(backups, segments)
         case (.catchingUp(let backups, let segments), .done):
@@ -114,10 +121,14 @@ package struct ArchiveProcedure: Procedure {
         case (.saving(let first, let last), .saved(let file)):
             status.values.withLock { $0.uploadedBytes += UInt64(file.size) }
             buffer.discard(through: last)
+            corruptedFrom = nil
             head = head == first - 1 ? last : nil
             // Entries may have been dropped since the listing, which only another listing shows.
             if hasGap { planBackup() } else if head == nil { turnAt = now }
             return complete(pause: 0)
+        case (.saving(let first, _), .failed(let error)) where error.kind == .corrupted:
+            corruptedFrom = first
+            return fail(error)
         case (_, .failed(let error)):
             return fail(error)
         default:
@@ -131,9 +142,9 @@ package struct ArchiveProcedure: Procedure {
     /// member with a longer delay acts later: with 1.25 intervals, at five full segments.
     private var isDue: Bool {
         let (extent, delay) = (buffer.extent, delay())
-        if Double(extent.bytes) >= Double(buffer.segmentBytes) * max(1, 16 * delay - 15) {
-            return true
-        }
+        if delay == 0 { return extent.bytes > 0 }
+        let segmentsMax = 1 + 16 * (delay - 1)
+        if Double(extent.bytes) >= Double(buffer.segmentBytes) * segmentsMax { return true }
         guard let since = extent.waitingSince else { return false }
         return Double(now.nanoseconds(since: since)) >= Double(interval) * delay
     }
@@ -141,7 +152,14 @@ package struct ArchiveProcedure: Procedure {
     private mutating func beginTurn() -> Step {
         guard isDue || turnAt.map({ $0 <= now }) == true else { return sleep(Self.pollNanoseconds) }
         let lineage = lineage()
-        if lineage.line != line { (line, head, turns) = (lineage.line, nil, 0) }
+        if lineage.line != line {
+            // Only now, because a report names the line that lacks the writes.
+            if lacksWrites { status.backups.update { $0.isBehindArchive = true } }
+            lacksWrites = false
+            line = lineage.line
+            head = nil
+            turns = 0
+        }
         if lineage.branch == 0 {
             // The attempt to make a backup chooses the line.
             status.values.withLock { $0.requestedBackup = 0 }
@@ -187,9 +205,14 @@ package struct ArchiveProcedure: Procedure {
     /// Discards the entries that the archive has, and uploads the next ones if they are due.
     private mutating func examine(_ backups: [StoredBackup]?, _ segments: [StoredSegment]) -> Step {
         let differs = segments.contains {
-            buffer.mark(at: $0.name.last) ?? $0.name.mark != $0.name.mark
+            guard let own = buffer.mark(at: $0.name.last) else { return false }
+            return own != $0.name.mark
         }
-        if differs || isAhead(segments) { return request(.close(line: line), .closing) }
+        if differs || isAhead(segments) {
+            let revision = lineage().revision
+            lacksWrites = segments.contains { $0.name.revision > revision }
+            return request(.close(line: line), .closing)
+        }
         let start = buffer.extent.start
         let periods = ArchivePeriod.all(backups ?? [], segments).filter { $0.end >= start }
         let restorable = periods.filter { period in
@@ -200,7 +223,9 @@ package struct ArchiveProcedure: Procedure {
         if let period = turns == 0 && segments.isEmpty ? restorable.last : restorable.first {
             buffer.discard(through: period.end)
             status.values.withLock { $0.gapSince = nil }
-            (head, turnAt, requestAt) = (period.lastSegment?.last, nil, nil)
+            head = period.lastSegment?.last
+            turnAt = nil
+            requestAt = nil
         } else if backups == nil {
             return request(.listBackups, .listingBackups)
         } else {
@@ -245,7 +270,9 @@ package struct ArchiveProcedure: Procedure {
         let since = status.lagsSince ?? now
         status.values.withLock { $0.gapSince = since }
         if now.nanoseconds(since: lastGap) > Self.calmNanoseconds { requests = 0 }
-        (head, turnAt, lastGap) = (nil, now.advanced(byNanoseconds: interval), now)
+        head = nil
+        turnAt = now.advanced(byNanoseconds: interval)
+        lastGap = now
         buffer.discard(through: period?.end ?? start)
         // The member that uploads a segment makes the backup. Without new entries, none would.
         if buffer.extent.waitingSince == nil, period == nil || delay() <= 1 { planBackup() }

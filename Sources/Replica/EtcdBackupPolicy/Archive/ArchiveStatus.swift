@@ -15,9 +15,11 @@ package final class ArchiveStatus: Sendable {
 
     package let buffer: ArchiveBuffer
     let intervalNanoseconds: UInt64
+    let backups: BackupMetrics
     let values = Locked(Values())
 
-    package init(_ buffer: ArchiveBuffer, intervalNanoseconds: UInt64) {
+    package init(_ buffer: ArchiveBuffer, intervalNanoseconds: UInt64, backups: BackupMetrics) {
+        self.backups = backups
         self.buffer = buffer
         self.intervalNanoseconds = intervalNanoseconds
     }

@@ -55,7 +55,7 @@ extension SegmentName {
         guard parts.count >= 10, let last = UInt64(parts[2]), let first = UInt64(parts[3]),
             let revision = Int64(parts[4]), let start = Int64(parts[5]), let end = Int64(parts[6]),
             let mark = UInt64(parts[7], radix: 16), let checksum = UInt32(parts[8], radix: 16),
-            0 < first, first <= last, last < Int64.max
+            0 < first, first <= last, last < 1 << 62, revision < 1 << 62
         else { return nil }
         self.init(
             line: String(parts[1]), first: first, last: last, revision: revision,

@@ -27,7 +27,9 @@ package final class EffectHash {
 
     /// Call it before the entry is applied.
     package func begin(_ entry: Entry, in state: V3State) {
-        (sum, isKnown, hasChanged) = (0, true, false)
+        sum = 0
+        isKnown = true
+        hasChanged = false
         if entry.index <= state.appliedIndex { noteUnknown() }
     }
 
@@ -47,7 +49,10 @@ package final class EffectHash {
         max(1, sum &+ UInt32(truncatingIfNeeded: revision))
     }
 
-    func noteUnknown() { (isKnown, hasChanged) = (false, true) }
+    func noteUnknown() {
+        isKnown = false
+        hasChanged = true
+    }
 
     /// Adds a change. The order of an entry's changes does not matter.
     func add(_ key: Bytes, _ value: Bytes? = nil) {

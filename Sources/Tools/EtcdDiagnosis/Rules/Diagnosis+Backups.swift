@@ -60,7 +60,7 @@ extension Diagnosis {
                 evidence: "the changes of the last \(Int(first.backup("archive_lag_seconds"))) s "
                     + "may not be restorable (etcd_swift_backup_archive_lag_seconds)",
                 step:
-                    "correct the error in the member's log; see troubleshooting.md#archiving-failed",
+                    "correct the error in the log; see troubleshooting.md#archiving-failed",
                 next: .log(matching: "archiv", member: first.title))
         ]
     }

@@ -118,6 +118,10 @@ struct BackupSource {
         _ identities: [AgeKey]
     ) async throws -> RestorePoint {
         let archive = try await LineArchive(line, in: store)
+        if archive.isClosed {
+            ToolOutput.note(
+                "two clusters have used this line; check whose keys you get", level: "warn")
+        }
         if invocation.isGiven("index") {
             return try archive.point(index: invocation.unsigned("index"))
         }
@@ -167,7 +171,8 @@ struct BackupSource {
             (id.isEmpty
                 ? "\(url) has \(lines.count) backup lines"
                 : "\(url) has no backups of the line \(id)")
-                + "; choose a line, or give the URL of a backup file:" + choices.joined())
+                + "; choose a line, or give the URL of a backup file:" + choices.joined()
+                + "\nAn archive may have later revisions; snapshot list shows them.")
     }
 
     /// Returns a text such as `3 backups`.

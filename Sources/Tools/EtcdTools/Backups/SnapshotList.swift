@@ -52,7 +52,9 @@ enum SnapshotList {
                 }
                 rows.append(row)
             }
-            for line in BackupLine.all(in: backups) {
+            for line in BackupLine.all(in: backups).sorted(by: {
+                $0.newest.name.time < $1.newest.name.time
+            }) {
                 for period in try await LineArchive(line, in: store).periods {
                     guard var row = row(for: period, of: line) else { continue }
                     if invocation.isOn("check") {
@@ -85,15 +87,17 @@ enum SnapshotList {
         return verdicts.isSubset(of: [.ok, .unchanged]) ? 0 : ToolExit.failure
     }
 
-    /// Returns the row of a period; `nil` if it has no segments.
+    /// Returns the row of a period; `nil` if it has no segments, or if it has no backup, but a
+    /// later period has one.
     private static func row(for period: ArchivePeriod, of line: BackupLine) -> [String]? {
         guard let last = period.lastSegment else { return nil }
         let backup = period.backups.first?.name
+        if backup == nil, line.newest.name.index > period.end { return nil }
         // The time in a backup's name is rounded down.
         let start = backup?.time.advanced(bySeconds: 1) ?? period.segments[0].name.start
         return [
             backup == nil ? "after a gap" : "restorable", CivilDate(start).text(),
-            CivilDate(max(start, last.end)).text(decimals: 3),
+            CivilDate(max(start, last.end)).text(),
             "\(backup.map { "\($0.revision)" } ?? "up") to \(last.revision)",
             SizeText.text(period.segments.reduce(0) { $0 + $1.file.size }), line.id,
         ]
@@ -103,6 +107,12 @@ enum SnapshotList {
     private static func verdict(
         on period: ArchivePeriod, in store: any BackupStore, _ identities: [AgeKey]
     ) async -> Verdict {
+        if period.backups.isEmpty {
+            ToolOutput.note(
+                "entries are missing from the archive", ["up-to": "\(period.start)"], level: "error"
+            )
+            return .damaged
+        }
         let progress = ProgressLine("checking the archive", unit: "segments")
         defer { progress.finish() }
         var verdict = Verdict.ok

@@ -47,6 +47,7 @@ enum SnapshotRemove {
             if !chosen.isEmpty, !invocation.isOn("yes") { try ToolInput.confirm("Delete them?") }
             // The segments go first, because a line without backups can no longer be named.
             if segments > 0 { try await store.removeSegments(of: id, through: kept) }
+            if segments > 0, kept == .max { try await store.remove(SegmentName.closure(id)) }
             for backup in chosen {
                 try await store.remove(backup.file)
                 ToolOutput.write("removed \(store.url)/\(backup.name)\n")

@@ -227,7 +227,7 @@ struct RestoreCommand {
         if let last = plan.origin?.last {
             lines.append(
                 "archive:  replayed up to index \(last.entry.index), revision \(last.revision), at "
-                    + CivilDate(last.time).text(decimals: 3))
+                    + CivilDate(last.time).text())
         }
         if let content = plan.content {
             lines.append("v3 keys:  \(content.v3Keys)")

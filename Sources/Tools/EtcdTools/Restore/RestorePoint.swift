@@ -28,18 +28,28 @@ struct LineArchive {
     /// Sorted by their last index.
     let segments: [StoredSegment]
     let periods: [ArchivePeriod]
+    /// Whether a copy of the cluster has used the line, so that its last entries may be the copy's.
+    let isClosed: Bool
 
     init(_ line: BackupLine, in store: any BackupStore) async throws(BackupError) {
         self.line = line
-        segments = try await store.archive(of: line.id).compactMap(StoredSegment.init)
+        let files = try await store.archive(of: line.id)
+        isClosed = files.contains { $0.name == SegmentName.closure(line.id) }
+        segments = files.compactMap(StoredSegment.init)
         periods = ArchivePeriod.all(line.backups, segments)
     }
 
     func latest() throws(ToolError) -> RestorePoint {
-        let end = periods[periods.count - 1].end
+        let period = periods[periods.count - 1]
+        if isClosed {
+            throw ToolError(
+                "two clusters have used the line \(line.id), so its last entries may be those of a "
+                    + "copy; give an earlier point, or --index \(period.end) for the last one; see "
+                    + "troubleshooting.md#the-archive-has-entries-of-another-cluster")
+        }
         var point =
-            end == line.newest.name.index
-            ? RestorePoint(backups: [line.newest]) : try point(index: end)
+            period.segments.isEmpty
+            ? RestorePoint(backups: [line.newest]) : try point(index: period.end)
         point.isLatest = true
         return point
     }
@@ -76,10 +86,11 @@ struct LineArchive {
         let next = segments.first { $0.name.end > time }
         guard let next else { return try pointOutsideSegments(at: time) }
         try rejectAmbiguous(time, passedIn: next.name)
-        let isFirst = !segments.contains {
-            $0.name.first < next.name.first && $0.name.last + 1 >= next.name.first
-        }
-        if isFirst, next.name.start > time { return try pointOutsideSegments(at: time) }
+        let previous = next.name.first - 1
+        let continues =
+            segments.contains { ($0.name.first...$0.name.last).contains(previous) }
+            || line.backups.contains { $0.name.index == previous && $0.name.time <= time }
+        if !continues, next.name.start > time { return try pointOutsideSegments(at: time) }
         let entries: [ArchivedEntry]
         do {
             entries = try await read(next).entries
@@ -90,7 +101,9 @@ struct LineArchive {
         if let late = later.prefix(while: \.isLate).last {
             ToolOutput.note(
                 "the member that archived the next entries was catching up, so they may be older "
-                    + "than --at", ["to-include-them": "--index \(late.entry.index)"], level: "warn"
+                    + "or newer than --at",
+                ["to-include-them": "--index \(late.entry.index) or higher"],
+                level: "warn"
             )
         }
         return try point(index: next.name.last - UInt64(later.count))
@@ -103,23 +116,30 @@ struct LineArchive {
             let position = periods.firstIndex(where: { $0.backups.contains(backup) })
         else { throw unreachable(text) { _ in false } }
         let period = periods[position]
-        let last = period.lastSegment
-        if let last, last.end > time { return RestorePoint(backups: [backup]) }
-        let later = periods[(position + 1)...]
-        // A time at which archiving was off gets the newest backup, as it does without an archive.
-        let wasOn =
-            last != nil || later.first.map { $0.start != $0.backups.first?.name.index } == true
-            || segments.first.map { $0.name.end <= time } == true
-                && later.contains { !$0.segments.isEmpty }
-        if wasOn, let next = later.first, next.backups.first?.name.revision != period.revision {
+        let last = period.lastSegment.flatMap { $0.end <= time ? $0 : nil }
+        if last != nil || period.segments.isEmpty, hasGap(after: position) {
             throw unreachable(text) { $0.index <= period.end }
         }
         ToolOutput.note(
             "the archive has no later change up to --at; any such change is not restored",
             ["last-change": CivilDate(last?.end ?? backup.name.time).text()], level: "warn")
-        if later.isEmpty, period.end > backup.name.index { return try latest() }
-        return period.end > backup.name.index
-            ? try point(index: period.end) : RestorePoint(backups: [backup])
+        guard let last, last.last > backup.name.index else {
+            return RestorePoint(backups: [backup])
+        }
+        return try position == periods.count - 1 ? latest() : point(index: last.last)
+    }
+
+    /// Returns whether entries are missing after a period. They are not missing before the archive
+    /// was first turned on, after it was turned off, or if the cluster has been idle since.
+    private func hasGap(after position: Int) -> Bool {
+        let period = periods[position]
+        let later = periods[(position + 1)...]
+        guard let next = later.first else { return false }
+        if later.allSatisfy(\.segments.isEmpty) {
+            return !period.segments.isEmpty && next.revision != period.revision
+        }
+        return !periods[...position].allSatisfy(\.segments.isEmpty)
+            || next.start != next.backups.first?.name.index
     }
 
     /// Throws if the clock has passed `time` in this segment, but shows an earlier time later on.
@@ -133,9 +153,10 @@ struct LineArchive {
         throw ToolError(
             "a clock was wrong, so \(CivilDate(time).text()) occurs more than once in the archive; "
                 + "give --revision, or one of these points before that time:"
-                + "\n  --index \(first.first - 1): the first time, before revision \(first.revision + 1)"
+                + "\n  --index \(first.first - 1): the first time, "
+                + "up to revision \(first.revision)"
                 + "\n  --index \(again.end <= time ? again.last : again.first): the last time, "
-                + "before revision \(again.revision + 1)")
+                + "up to revision \(again.revision)")
     }
 
     // MARK: Errors

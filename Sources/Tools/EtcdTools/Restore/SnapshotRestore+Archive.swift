@@ -28,40 +28,46 @@ extension SnapshotRestore {
         }
     }
 
-    /// Writes the database with the state at `point` to `path`. If a backup is corrupted, or has
-    /// later entries than its name says, the replay starts from the one before.
+    /// How many backups a restore tries.
+    private static let backupsMax = 4
+
+    /// Writes the database with the state at `point` to `path`. Tries an earlier backup if one is
+    /// corrupted, has later entries than its name says, or leads to another state hash.
     func reach(_ point: RestorePoint, in store: any BackupStore, at path: String) async throws
         -> Origin
     {
-        var failure: any Error = ToolError("no backup is old enough for this point")
-        for backup in point.backups {
+        var failures: [BackupError] = []
+        for backup in point.backups.prefix(Self.backupsMax) {
+            if let error = failures.last {
+                ToolOutput.note("trying an earlier backup", ["error": "\(error)"], level: "warn")
+            }
             do {
                 try await fetch(backup.file, from: store, to: path)
-            } catch let error as BackupError
-                where error.kind == .corrupted && backup != point.backups.last
-            {
-                ToolOutput.note("trying an earlier backup", ["error": "\(error)"], level: "warn")
-                continue
-            }
-            try verifyPages(of: path)
-            guard let goal = point.goal else {
-                return Origin(store: store.url, backup: backup.name)
-            }
-            let (index, revision) = try position(of: path)
-            let distance = goal.distance(index: index, revision: revision)
-            if distance > 0 {
-                let last = try await replay(
-                    point.segments[...], in: store, onto: path, after: index, until: goal)
+                try verifyPages(of: path)
+                let last = try await advance(path, to: point, in: store)
                 return Origin(store: store.url, backup: backup.name, last: last)
+            } catch let error as BackupError where error.kind == .corrupted {
+                failures.append(error)
             }
-            if distance == 0 || point.isLatest {
-                return Origin(store: store.url, backup: backup.name)
-            }
-            failure = ToolError(
-                "this point was passed while \(backup.name) was begun; the next point that can be "
-                    + "restored is that backup, with revision \(revision)")
         }
-        throw failure
+        throw failures[0]
+    }
+
+    /// Brings the database at `path` to `point`, and returns the last entry that this took.
+    private func advance(_ path: String, to point: RestorePoint, in store: any BackupStore)
+        async throws -> ArchivedEntry?
+    {
+        guard let goal = point.goal else { return nil }
+        let (index, revision) = try position(of: path)
+        let distance = goal.distance(index: index, revision: revision)
+        if distance > 0 {
+            return try await replay(
+                point.segments[...], in: store, onto: path, after: index, until: goal)
+        }
+        if distance == 0 || point.isLatest { return nil }
+        throw BackupError(
+            "this point was passed while the backup was begun; the next point that can be restored "
+                + "is --revision \(revision)", kind: .corrupted)
     }
 
     private func position(of path: String) throws -> (index: UInt64, revision: Int64) {
@@ -83,30 +89,37 @@ extension SnapshotRestore {
         defer { progress.finish() }
         var segments = segments
         var replay: ArchiveReplay?
-        do {
-            while replay?.distance(to: goal) ?? 1 > 0 {
-                let index = replay?.index ?? start
-                segments = segments.drop { $0.name.last <= index }
-                let (name, segment) = try await read(after: index, from: segments, in: store)
-                let running =
-                    try replay ?? ArchiveReplay(path, in: PosixFileSystem(), rules: segment.rules)
-                running.verifiesEffects = !skipsChecksums
-                replay = running
-                do {
-                    try running.apply(segment, until: goal)
-                } catch let error as BackupError {
-                    throw BackupError(
-                        "cannot replay \(store.url)/\(name): \(error)", kind: .corrupted)
-                }
-                let done = Int(running.index - start)
-                progress.advance(to: done, of: done + running.distance(to: goal))
-            }
-        } catch let error as BackupError where error.kind == .corrupted {
+        func stop(_ problem: String) -> ToolError {
             let last = replay?.last.map {
                 " (revision \($0.revision) at \(CivilDate($0.time).text()))"
             }
-            throw LineArchive.error(
-                "\(error)", lastPoint: "--index \(replay?.index ?? start)\(last ?? "")")
+            return LineArchive.error(
+                problem, lastPoint: "--index \(replay?.index ?? start)\(last ?? "")")
+        }
+        while replay?.distance(to: goal) ?? 1 > 0 {
+            let index = replay?.index ?? start
+            segments = segments.drop { $0.name.last <= index }
+            let next: (name: SegmentName, segment: ArchiveSegment)
+            do throws(BackupError) {
+                next = try await read(after: index, from: segments, in: store)
+            } catch {
+                // An earlier backup would need the same segment.
+                throw error.kind == .corrupted ? stop("\(error)") : ToolError("\(error)")
+            }
+            do {
+                let running =
+                    try replay
+                    ?? ArchiveReplay(path, in: PosixFileSystem(), rules: next.segment.rules)
+                running.verifiesEffects = !skipsChecksums
+                replay = running
+                try running.apply(next.segment, until: goal)
+                // For a revision, this assumes that each entry creates one.
+                let done = Int(running.index - start)
+                progress.advance(to: done, of: done + running.distance(to: goal))
+            } catch let error as BackupError {
+                let problem = stop("cannot replay \(store.url)/\(next.name): \(error)")
+                throw BackupError(problem.message, kind: .corrupted)
+            }
         }
         try replay?.finish()
         return replay?.last

@@ -104,9 +104,10 @@ struct SnapshotRestore {
 
     /// Writes the state as a snapshot file, like those of `snapshot save`. It keeps its revision.
     func export(to path: String) async throws(ToolError) -> Plan {
-        let part = "\(path).\(UInt32.random(in: 0 ... .max)).part"
+        let part = "\(path).restore.part"
         do {
             if try files.info(path) != nil { throw ToolError("--output \(path) exists already") }
+            try? files.remove(part)
             var plan = try await load(into: part)
             plan.content = try BackupContent(of: part)
             let file = try files.open(part, .readWrite, permissions: 0o600)

@@ -157,6 +157,19 @@ struct ApplyRoleTests {
         if case .failed(.stopped) = reply.reply { true } else { false }
     }
 
+    @Test("a request for the database waits for the end of a membership change")
+    func databaseDuringChange() {
+        let fixture = ReplicaFixture()
+        var role = fixture.replica.makeApplyRole(v3: fixture.v3)
+        let change = Bytes(ConfChange(id: 0, kind: .removeNode, node: 77).encoded)
+        let entry = Entry(term: 1, index: 1, kind: .confChange, data: change)
+        _ = run(&role, [.entries([entry]), .openDatabase(fixture.address(1))])
+        #expect(fixture.replyPort.replies.isEmpty)
+        _ = run(&role, [.confState(ConfState(voters: [1]))])
+        #expect(fixture.replyPort.replies.map(\.token) == [1])
+        #expect(DatabaseRecords.appliedIndex(in: fixture.v3.backend) == 1)
+    }
+
     @Test("a rejected membership change is reported to consensus without a member")
     func rejectedChange() {
         let fixture = ReplicaFixture()

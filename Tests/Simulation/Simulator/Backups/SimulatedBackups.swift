@@ -100,14 +100,15 @@ final class SimulatedBackups {
 
     private func start(in member: SimulatedMember, _ process: SimulatedMember.Process) throws {
         let (replica, connectivity) = (process.replica, process.connectivity)
+        let metrics = BackupMetrics(intervalNanoseconds: plan.intervalNanoseconds)
         let status = replica.configuration.archive.map {
-            ArchiveStatus($0, intervalNanoseconds: 300_000_000)
+            ArchiveStatus($0, intervalNanoseconds: 300_000_000, backups: metrics)
         }
         let procedure = BackupProcedure(
             BackupProcedure.Settings(
                 url: "store", intervalNanoseconds: plan.intervalNanoseconds,
                 retention: mutation == .keepsTooFewBackups ? .newest(2) : plan.retention),
-            metrics: BackupMetrics(intervalNanoseconds: plan.intervalNanoseconds),
+            metrics: metrics,
             archive: status, random: random.split(), clock: member.clock, logger: .silent,
             slot: { replica.backupSlot { connectivity.activeSince($0) != nil } },
             suspects: { replica.backupSuspects })
