@@ -56,7 +56,12 @@ package struct PosixFileSystem: FileSystem, Sendable {
         }
     }
 
-    package func list(_ path: String) throws(FileError) -> [String] {
+    package func list(_ path: String) throws(FileError) -> [String] { try list(path) { _ in true } }
+
+    /// Returns the wanted names in a directory, sorted. The others take no memory.
+    package func list(_ path: String, where isWanted: (String) -> Bool) throws(FileError)
+        -> [String]
+    {
         guard let directory = opendir(path) else { throw lastError("opendir", path) }
         defer { closedir(directory) }
         var names: [String] = []
@@ -65,7 +70,7 @@ package struct PosixFileSystem: FileSystem, Sendable {
             let name = withUnsafePointer(to: &entry.pointee.d_name) {
                 $0.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
             }
-            if name != ".", name != ".." { names.append(name) }
+            if name != ".", name != "..", isWanted(name) { names.append(name) }
             errno = 0
         }
         if errno != 0 { throw lastError("readdir", path) }

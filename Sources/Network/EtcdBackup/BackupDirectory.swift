@@ -32,10 +32,12 @@ struct BackupDirectory: BackupStore {
         try await blocking { files in
             let folder = folder(of: prefix)
             guard try files.info("\(path)/\(folder)") != nil else { return [] }
-            let names = try files.list("\(path)/\(folder)").map { folder + $0 }.filter { name in
-                name.hasPrefix(prefix) && name > after ?? "" && before.map { name < $0 } ?? true
+            let names = try files.list("\(path)/\(folder)") {
+                let name = folder + $0
+                return name > after ?? "" && name.hasPrefix(prefix)
+                    && before.map { name < $0 } ?? true
             }
-            return try names.compactMap { name in
+            return try names.map { folder + $0 }.compactMap { name in
                 // Another member may just have deleted the file.
                 guard let info = try files.info("\(path)/\(name)"), !info.isDirectory else {
                     return nil
