@@ -181,6 +181,7 @@ def test_renewed_line(start, url, tmp_path, how):
     assert good <= names(url) and len(lines(url)) == 2
 
 
+@pytest.mark.long
 def test_copy_with_a_shorter_interval(start, closing, url):
     """The line shows that its next backup is not due for long, so the original may still be running."""
     member = start(flags=["--backup-url", url, "--backup-interval", "1s", "--backup-retention", "0"])
@@ -222,6 +223,7 @@ def test_running_copy(start, closing, url):
     assert content(copy) == content(member)
 
 
+@pytest.mark.long
 def test_one_line_for_a_cluster(closing, url):
     """Members that restart or join continue the line. A forced new cluster begins another one."""
     cluster = closing(harness.Cluster(3, flags=backing_up(url, "3"))).start()
