@@ -131,7 +131,7 @@ package struct AdmissionDriver: Sendable {
             // `Admission` repeats the announcement every minute, which extends the timeout again.
             systemd.starting(status: text, moreSeconds: 120)
             // While the member only waits for a quorum, clients wait too, as they do with etcd.
-            if local.situation != .noMajority { clients.refuseConnections() }
+            if let situation = local.situation, situation != .noMajority { clients.refuseConnections() }
             return nil
         case .listen, .open, .fetchDatabase: preconditionFailure("\(query) needs a host")
         }

@@ -72,8 +72,17 @@ package struct BoundSocket: Sendable {
 
     /// Resets the queued connections, and refuses new ones until the next `listen`. Has no effect
     /// on unix sockets, which cannot listen again, or on sockets inherited from systemd.
+    /// Idempotent.
     package func stopListening() {
-        if case .tcp = address { shutdown(descriptor, CInt(SHUT_RD)) }
+        // Linux remembers the shutdown of a socket that is not listening. All connections that the
+        // socket accepts later would inherit it, and read the end of their input at once.
+        if case .tcp = address, isListening { shutdown(descriptor, CInt(SHUT_RD)) }
+    }
+
+    private var isListening: Bool {
+        var value: CInt = 0
+        var size = socklen_t(MemoryLayout<CInt>.size)
+        return getsockopt(descriptor, SOL_SOCKET, SO_ACCEPTCONN, &value, &size) == 0 && value != 0
     }
 
     /// Returns the same socket with another descriptor, for a temporary listener. When that closes,

@@ -221,6 +221,28 @@ struct ListenerTests {
         try await loops.shutdown()
     }
 
+    @Test(
+        "a socket that has refused connections accepts open ones later",
+        arguments: [false, true], [1, 2])
+    func listensAgain(hasListened: Bool, stops: Int) throws {
+        let socket = try BoundSocket(.tcp(host: "127.0.0.1", port: 0))
+        defer { socket.close() }
+        if hasListened { try socket.listen() }
+        for _ in 0..<stops { socket.stopListening() }
+        try socket.listen()
+        var address = sockaddr()
+        var size = socklen_t(MemoryLayout<sockaddr>.size)
+        try #require(getsockname(socket.descriptor, &address, &size) == 0)
+        let client = Glibc.socket(AF_INET, CInt(SOCK_STREAM.rawValue), 0)
+        defer { close(client) }
+        try #require(connect(client, &address, size) == 0)
+        let accepted = accept(socket.descriptor, nil, nil)
+        defer { close(accepted) }
+        var byte: UInt8 = 0
+        let waitsForInput = recv(accepted, &byte, 1, CInt(MSG_DONTWAIT)) < 0 && errno == EAGAIN
+        #expect(waitsForInput)
+    }
+
     /// The maximum number of connections that wait to be accepted.
     private func queueMax(_ socket: BoundSocket) -> UInt32 {
         var info = tcp_info()
