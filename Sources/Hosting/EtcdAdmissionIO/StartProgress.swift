@@ -1,5 +1,6 @@
 //  Reports the progress of a startup that takes long.
 
+package import EtcdAdmission
 import EtcdMembership
 package import EtcdProcessSupport
 package import EtcdReplica
@@ -43,8 +44,13 @@ package struct StartProgress: Sendable {
     }
 
     /// Reports how far the started member has caught up, until it serves clients.
-    package func reportCatchingUp(of replica: Replica, until isServing: () -> Bool) async {
-        while (try? await Task.sleep(for: .seconds(Self.seconds))) != nil, !isServing() {
+    package func reportCatchingUp(of replica: Replica, _ local: LocalMember) async {
+        while (try? await Task.sleep(for: .seconds(Self.seconds))) != nil, !local.isServing {
+            // A member that waits is not catching up, and its status must keep the reason.
+            guard local.situation == nil else {
+                systemd.extendStart()
+                continue
+            }
             let status = replica.status
             // `PromotionDriver` reports the progress of learners.
             if replica.members.isLocalLearner || status.leader == .none { continue }

@@ -26,10 +26,12 @@ package struct ServiceManager: Sendable {
     package func starting(status: String, moreSeconds: Int) {
         systemd.notify("EXTEND_TIMEOUT_USEC=\(moreSeconds)000000\nSTATUS=\(status)")
     }
+    /// Keeps the start from timing out in the next two minutes, without changing the status.
+    package func extendStart() { systemd.notify("EXTEND_TIMEOUT_USEC=120000000") }
     /// Keeps the start from timing out while `isBusy` returns true, until the task is cancelled.
     package func extendStart(while isBusy: () -> Bool) async {
         while (try? await Task.sleep(for: .seconds(1))) != nil {
-            if isBusy() { systemd.notify("EXTEND_TIMEOUT_USEC=120000000") }
+            if isBusy() { extendStart() }
         }
     }
 

@@ -113,7 +113,10 @@ package struct Admission: Procedure {
         case stop(StopReason)
     }
 
-    private static let reminderMilliseconds: UInt64 = 60_000
+    static let reminderMilliseconds: UInt64 = 60_000
+    /// A notice that applies again after another one is repeated within this time, because
+    /// operators follow the last one. Two notices that alternate must not flood the log either.
+    private static let changeMilliseconds: UInt64 = 5_000
     /// A hash makes the peers read all their keys. So the pause after a hash request is this many
     /// times as long as the request took.
     private static let pausePerHashing: UInt64 = 10
@@ -247,6 +250,8 @@ package struct Admission: Procedure {
         }
         guard let notice, round.isDue(notice.subject) else { return .wait }
         local.recordConflict(notice)
+        let soon = now.advanced(byMilliseconds: Self.changeMilliseconds)
+        round.reminders = round.reminders.mapValues { min($0, soon) }
         round.reminders[notice.subject] = now.advanced(byMilliseconds: Self.reminderMilliseconds)
         var metadata = local.settings.platform.logFields(
             for: notice.situation, topic: notice.adviceTopic)

@@ -68,7 +68,8 @@ extension AdmissionDriver {
             client.take()?.close()
             client = try JoinClient(join, config, attempt: attempt, loop: queries.loop)
         case (.survey, let client?):
-            systemd.starting(status: "joining a running cluster", moreSeconds: 60)
+            let reason = local.wait.flatMap { $0.situation == nil ? nil : ": \($0.reason)" }
+            systemd.starting(status: "joining a running cluster\(reason ?? "")", moreSeconds: 60)
             let survey = try await client.survey(peers: queries) {
                 await links.run(
                     $0.members, clusterID: $0.clusterID, client: queries.client, loop: queries.loop)

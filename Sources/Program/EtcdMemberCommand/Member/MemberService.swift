@@ -138,9 +138,7 @@ final class MemberService: Sendable {
         group.addTask { [self] in await systemd.sendKeepAlives(while: parts.areRolesAlive) }
         group.addTask { [self] in
             let progress = StartProgress(loop: parts.loops.next(), systemd: systemd, logger: logger)
-            await progress.reportCatchingUp(of: parts.replica) {
-                listeners.acceptsClients
-            }
+            await progress.reportCatchingUp(of: parts.replica, parts.admission.local)
         }
         group.addTask { [self] in await logEndOfStart() }
         group.addTask { [self] in

@@ -45,10 +45,8 @@ package struct PromotionProcedure: Procedure {
         case catchingUp(CatchUp, seconds: Int)
         /// Connects again after catching up, because the leader may have changed meanwhile.
         case reconnecting
-        /// `situation` is the reason of the last pause. It is kept so that each reason is logged
-        /// once.
-        case surveying(PromotionPlan, situation: String)
-        case removing(Member, PromotionPlan, situation: String)
+        case surveying(PromotionPlan)
+        case removing(Member, PromotionPlan)
         case promoting
     }
 
@@ -63,7 +61,8 @@ package struct PromotionProcedure: Procedure {
     private var newcomer: Newcomer
     private var phase = Phase.starting
     private var failures = 0
-    private var lastFailure = ""
+    /// The reason that was logged last, and when it is due again.
+    private var reminder: (reason: String, due: Instant)?
 
     /// Returns `nil` unless the member has added itself to the cluster. Its files must be open.
     package init?(_ member: LocalMember) {
@@ -131,41 +130,40 @@ package struct PromotionProcedure: Procedure {
                 let plan = PromotionPlan(
                     local: local, replacement: replacement,
                     electionMilliseconds: newcomer.electionMilliseconds)
-                return unlessVoter(.survey, .surveying(plan, situation: ""))
+                return unlessVoter(.survey, .surveying(plan))
             }
             logger.info(
                 "caught up with the cluster; remaining a learner",
                 metadata: ["to-promote": "etcdctl member promote \(local)"])
             return finish()
-        case (.surveying(var plan, let situation), .survey(let survey)):
+        case (.surveying(var plan), .survey(let survey)):
             guard survey.cluster.clusterID == replica.members.clusterID else {
                 return run(
                     .failed("--join has a client URL of another cluster", .wrongSettings), now: now)
             }
             switch plan.nextStep(survey) {
             case .wait(let reason):
-                warn(reason, .wrongSettings, unless: situation)
-                pause(.surveying(plan, situation: reason), at: now)
+                warn(reason, .wrongSettings, at: now)
+                pause(.surveying(plan), at: now)
             case .remove(let lost):
-                phase = .removing(lost, plan, situation: situation)
+                phase = .removing(lost, plan)
                 return .ask(.remove(lost.id))
             case .promote:
                 phase = .promoting
                 return .ask(.promote(local))
             }
-        case (.removing(let lost, let plan, let situation), .done):
+        case (.removing(let lost, let plan), .done):
             logger.info(
                 "removed the lost member",
                 metadata: ["removed-member-id": "\(lost.id)", "name": "\(lost.name)"])
-            return unlessVoter(.survey, .surveying(plan, situation: situation))
+            return unlessVoter(.survey, .surveying(plan))
         case (.promoting, .done):
             logger.info(
                 "caught up with the cluster; promoted to a voter",
                 metadata: ["local-member-id": "\(local)"])
             return finish()
         case (_, .failed(let text, let situation)):
-            warn(text, situation, unless: lastFailure)
-            lastFailure = text
+            warn(text, situation, at: now)
             failures += 1
             phase = .disconnected
             wakeAt = now.advanced(byMilliseconds: Self.pauseAfterFailureMilliseconds)
@@ -199,9 +197,11 @@ package struct PromotionProcedure: Procedure {
         wakeAt = now.advanced(byMilliseconds: Self.pauseMilliseconds)
     }
 
-    private func warn(_ reason: String, _ situation: Situation, unless reported: String) {
+    /// Logs the reason when it is new, and again every minute.
+    private mutating func warn(_ reason: String, _ situation: Situation, at now: Instant) {
         member.status.withLock { $0.promotionSituation = situation }
-        if reason == reported { return }
+        if let reminder, reminder.reason == reason, now < reminder.due { return }
+        reminder = (reason, now.advanced(byMilliseconds: Admission.reminderMilliseconds))
         var metadata = member.settings.platform.logFields(for: situation)
         metadata["error"] = "\(reason)"
         logger.warning("cannot become a voter yet", metadata: metadata)

@@ -210,6 +210,8 @@ struct Repair: AdmissionState {
         -> Admission.Transition
     {
         var notice = Notice(situation, "cannot repair the member yet", reason: reason, topic: topic)
+        // The member waits for disk space, and `reason` has the amount, which keeps changing.
+        if situation == .corrupted { notice.subject = "free space" }
         notice.metadata = ["without-repair": "\(failure)"]
         return .wait(milliseconds: milliseconds, notice)
     }
