@@ -48,6 +48,7 @@ package final class ReplicaStatus: Sendable {
     private let healedWALValue = Locked<WALHealing.Finding?>(nil)
     private let acknowledgements = Locked<[MemberID: Acknowledgement]>([:])
     private let predecessorValue = Locked<Predecessor?>(nil)
+    private let partingTermValue = Atomic<UInt64>(0)
     let revocations = PendingRevocations()
 
     package init() {}
@@ -127,6 +128,10 @@ package final class ReplicaStatus: Sendable {
         get { predecessorValue.withLock { $0 } }
         set { predecessorValue.withLock { $0 = newValue } }
     }
+
+    /// The last term whose leadership this member gives up in order to stop or to be removed; 0 if
+    /// there is none. The consensus role sets it before the transfer.
+    package var partingTerm: Term { Term(partingTermValue.load(ordering: .acquiring)) }
 
     /// Whether followers may have applied a revocation of the lease that this leader has not
     /// applied yet.
@@ -298,6 +303,10 @@ package final class ReplicaStatus: Sendable {
 
     func publish(slowDiskMilliseconds: UInt64) {
         slowDiskValue.store(slowDiskMilliseconds, ordering: .relaxed)
+    }
+
+    func publish(partingTerm: Term) {
+        partingTermValue.max(partingTerm.rawValue, ordering: .releasing)
     }
 
     func publish(hasLostEntries: Bool) {

@@ -12,7 +12,6 @@ extension Lessor {
     package func promote(term: UInt64, extendMilliseconds: UInt64, now: Instant) {
         state.withLock { state in
             state.isPrimary = true
-            state.isHandedOver = false
             state.promotion = (term, now)
             state.lastCheck = now
             let full = state.leases.map { id, lease in

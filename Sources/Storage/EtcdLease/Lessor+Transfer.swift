@@ -9,12 +9,6 @@ extension Lessor {
     /// last check for expired leases. Later time is not deducted from the remaining TTLs.
     private static let serviceMilliseconds: UInt64 = 200
 
-    /// The time at which this member last acted as the primary. It is `nil` if there are no leases,
-    /// or if their remaining TTLs have been handed to the next leader.
-    package var timesUnclaimedSince: Instant? {
-        state.withLock { $0.leases.isEmpty || $0.isHandedOver ? nil : $0.lastCheck }
-    }
-
     /// Returns the remaining TTLs of the leases at the moment when this member stopped being the
     /// primary of `term`. The result is empty if that was not its last term as primary. Afterwards
     /// this member renews no lease in that term.
@@ -24,7 +18,6 @@ extension Lessor {
         state.withLock { state in
             guard state.promotion?.term == term, let lastCheck = state.lastCheck else { return [] }
             state.demote()
-            state.isHandedOver = true
             // The time since its last check does not count: clients may have found no leader.
             let end = min(now, lastCheck.advanced(byMilliseconds: Self.serviceMilliseconds))
             return state.leases.compactMap { id, lease in

@@ -61,8 +61,6 @@ package final class Lessor: Sendable {
         var promotion: (term: UInt64, at: Instant)?
         /// When this member last looked for expired leases as the primary.
         var lastCheck: Instant?
-        /// Whether the next leader has asked for the remaining TTLs of the leases.
-        var isHandedOver = false
         /// On the primary: one valid entry for each lease, not later than its `expiryDue`.
         var expiries = DeadlineQueue()
         /// On the primary: one valid entry for each lease that may need a checkpoint.

@@ -77,22 +77,17 @@ def test_lease_ends_although_leaders_keep_changing(closing):
         eventually(has_ended, 2 * PATIENCE, "the end of the lease", pause=0.5)
 
 
-def test_stop_of_the_leader_keeps_the_ttl_and_a_kill_restarts_it(closing):
-    with harness.Cluster() as cluster:
-        leader = cluster.leader()
-        other = next(member for member in cluster.members if member is not leader)
-        lease = closing(Client(other.client)).grant(600).ID
-        eventually(lambda: remaining(other, lease) <= 597, PATIENCE, "a part of the TTL to pass")
-        leader.terminate()
-        assert remaining(other, lease) <= 598
-        leader.start()
-        leader.wait_ready()
-        killed, survivor = cluster.leader(), leader
-        if killed is survivor:
-            survivor = other
-        began = time.monotonic()
-        killed.kill()
-        assert remaining(survivor, lease) + 1 >= 600 - (time.monotonic() - began)
+def test_end_of_the_leader_restarts_the_ttl(closing):
+    """A client that knows only the leader cannot send keep-alives until that member is back."""
+    with harness.Cluster(flags=["--strict-reconfig-check=false"]) as cluster:
+        lease = closing(Client(cluster.members[0].client)).grant(600).ID
+        for end in (harness.Member.terminate, harness.Member.kill, cluster.remove):
+            leader, other = cluster.revived().leader(), cluster.followers()[0]
+            eventually(lambda: remaining(other, lease) <= 598, PATIENCE, "a part of the TTL to pass")
+            began = time.monotonic()
+            end(leader)
+            # The new leader adds an election timeout, and the response is rounded down.
+            assert remaining(other, lease) >= 600 - (time.monotonic() - began), end.__name__
 
 
 @pytest.mark.release("3.5")

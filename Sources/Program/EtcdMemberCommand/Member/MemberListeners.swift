@@ -106,8 +106,6 @@ final class MemberListeners: Sendable {
         await metrics.drain(graceMilliseconds: 0)
     }
 
-    /// Closes the connections of peers. Call it after the transport has ended their streams. The
-    /// grace period lets a long response finish, such as the remaining TTLs of the leases for the
-    /// next leader.
-    func drainPeers() async { await peers.drain(graceMilliseconds: 1_000) }
+    /// Closes the connections of peers. Call it after the transport has ended their streams.
+    func drainPeers() async { await peers.drain(graceMilliseconds: 0) }
 }

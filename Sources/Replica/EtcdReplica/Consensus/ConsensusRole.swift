@@ -177,6 +177,8 @@ package struct ConsensusRole: Role, ~Copyable {
         case .transferLeadership(let target):
             node.transferLeadership(to: target)
         case .stopping:
+            // The member may still win an election before it has stopped.
+            status.publish(partingTerm: Term(.max))
             begin(choice.stop(node.status))
         case .promote(let learner, let proposal, let rejection):
             promote(learner, proposal, otherwise: rejection, &outputs)
@@ -364,7 +366,9 @@ package struct ConsensusRole: Role, ~Copyable {
             successor: choice.successorBeforeRemoval(node.status))
         switch step {
         case .propose(let proposal)?: pass(proposal, &outputs)
-        case .transferLeadership(let successor)?: node.transferLeadership(to: successor)
+        case .transferLeadership(let successor)?:
+            status.publish(partingTerm: node.term)
+            node.transferLeadership(to: successor)
         case nil: return false
         }
         return true

@@ -1,17 +1,15 @@
 //  Transfers leadership before a leader stops, so that the other members need not wait for an
 //  election timeout.
 
-import EtcdLease
 import EtcdMembership
 import EtcdReplica
-import EtcdStateMachine
 package import Logging
 import Raft
 package import RuntimeCore
 
-/// The procedure that a member runs before it stops. It finishes when another member leads and has
-/// fetched the remaining TTLs of the leases, or after the request timeout. The outcome is whether
-/// this member has transferred its leadership. The consensus role chooses the successor.
+/// The procedure that a member runs before it stops. It finishes when another member leads, or
+/// after the request timeout. The outcome is whether this member has transferred its leadership.
+/// The consensus role chooses the successor.
 package struct LeadershipTransfer: CoordinatedProcedure {
     private enum Phase {
         case starting
@@ -43,10 +41,7 @@ package struct LeadershipTransfer: CoordinatedProcedure {
         if !isAnnounced { isAnnounced = handler.proposer.announceStop() }
         switch phase {
         case .starting:
-            guard handler.status.raftState == .leader else {
-                // An operator may have moved the leader a moment ago.
-                return awaitsSuccessor ? .wait : .finish(false)
-            }
+            guard handler.status.raftState == .leader else { return .finish(false) }
             guard handler.cluster.reachesVoter else { return skip() }
             logger.info("leadership transfer starting", metadata: ["local-member-id": "\(localID)"])
             phase = .transferring(
@@ -65,21 +60,9 @@ package struct LeadershipTransfer: CoordinatedProcedure {
                 logger.warning("leadership transfer timed out; stopping without it")
                 return .finish(false)
             }
-        case .lingering: return awaitsSuccessor ? .wait : .finish(true)
+        case .lingering: return .finish(true)
         }
         return .wait
-    }
-
-    /// Whether the new leader may still ask for the remaining TTLs of the leases
-    /// (`LeaseInheritance`). It asks after applying its first entry, which takes a few fsyncs. A
-    /// leader that runs etcd never asks.
-    private var awaitsSuccessor: Bool {
-        let leader = handler.status.leader
-        guard let since = handler.v3.lessor.timesUnclaimedSince,
-            leader == .none || handler.peers.lineage(of: leader) != nil
-        else { return false }
-        let patience = 3 * handler.settings.electionMilliseconds
-        return handler.clock.monotonic() < since.advanced(byMilliseconds: patience)
     }
 
     private func skip() -> CoordinatorStep<Bool> {

@@ -19,7 +19,6 @@ struct LeaseInheritanceTests {
     private static let times = PeerResponse.leaseTimes(
         LeaseTimes(appliedIndex: 1, leases: [.init(lease: 7, milliseconds: 20_000)]))
 
-    private let peers = SimulatedConnectivity(since: [2: Instant(nanoseconds: 1)])
     private let fixture: ReplicaFixture
     private let now = ManualClock.start.monotonic
     private let log = RecordedLog()
@@ -27,7 +26,7 @@ struct LeaseInheritanceTests {
     private var ttl: Int64? { fixture.v3.lessor.timeToLive(7, withKeys: false, now: now)?.ttl }
 
     init() throws {
-        fixture = ReplicaFixture(members: Member.voters(3), connectivity: peers)
+        fixture = ReplicaFixture(members: Member.voters(3))
         fixture.follow(1)
         status.publish(term: 5, committed: 0)
         _ = try fixture.v3.lessor.grant(id: 7, ttl: 60, index: 1, to: fixture.v3.backend, now: now)
@@ -81,27 +80,11 @@ struct LeaseInheritanceTests {
         #expect(fixture.v3.lessor.isPrimary)
     }
 
-    enum Successor: CaseIterable { case asks, isSilent, runsEtcd }
-
-    @Test(
-        "a stop waits for a successor that may ask, also after move-leader",
-        arguments: Successor.allCases, [true, false])
-    func stop(successor: Successor, leadsAtStop: Bool) throws {
-        if successor != .runsEtcd { peers.set(LineageID.unknown, of: 2) }
-        if !leadsAtStop { fixture.follow(2) }
-        let transfer = LeadershipTransfer(
-            handler: fixture.handler, heartbeatMilliseconds: 100, logger: log.logger)
-        let bench = ProcedureBench(transfer, on: fixture)
-        fixture.follow(2)
+    @Test("a member that gives up a term in order to stop hands no times over", arguments: [4, 5])
+    func parting(term: UInt64) {
+        status.publish(partingTerm: Term(term))
         status.publish(term: 6, committed: 0)
-        bench.advance(milliseconds: 500)
-        #expect((bench.outcome != nil) == (successor == .runsEtcd))
-        if successor == .asks {
-            #expect(fixture.handler.leases.handOver(LeaseTimesRequest(term: 5))?.leases.count == 1)
-        } else {
-            try #require(fixture.replica.clock as? ManualClock).advance(milliseconds: 3_000)
-        }
-        bench.advance(milliseconds: 10)
-        #expect(bench.outcome == leadsAtStop)
+        let times = fixture.handler.leases.handOver(LeaseTimesRequest(term: 5))
+        #expect(times?.leases.map(\.lease) == (term == 5 ? [] : [7]))
     }
 }

@@ -378,6 +378,7 @@ struct LeaderChoiceTests {
         let started = bench.settle([input])
         #expect(started.written.isEmpty && started.sent.map(\.kind) == [.timeoutNow])
         let (last, term) = (bench.lastIndex, bench.status.term)
+        #expect(bench.status.partingTerm == term)
         let elected = bench.receive(
             Message(
                 .append, from: 2, term: term.next, logTerm: term, index: last,
