@@ -41,6 +41,10 @@ package struct AdmissionHandler: HTTPHandler {
     package func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
         -> HTTPBodyPlan
     {
+        if isEarlyRaftMessage(head) {
+            responder.respond(503, "not a member yet\n")
+            return .ignore
+        }
         guard head.method == "POST", head.target == DatabaseDelivery.deliveryPath,
             let token = head.headers.first(name: DatabaseDelivery.tokenHeader),
             delivery.accept(token)
@@ -87,6 +91,13 @@ package struct AdmissionHandler: HTTPHandler {
             }
             next.handle(head, body: body, responder: responder)
         }
+    }
+
+    /// Whether the request has a Raft message or a snapshot for a replica that may not start yet.
+    /// Such a message must not wait in the mailbox. For example, a restored member waits until its
+    /// peers are restored, too, and would then act on the heartbeats of their former leader.
+    private func isEarlyRaftMessage(_ head: EtcdHTTPServer.HTTPRequestHead) -> Bool {
+        running != nil && head.method == "POST" && head.target.hasPrefix("/raft") && !local.isAdmitted
     }
 }
 

@@ -128,6 +128,8 @@ package final class LocalMember: Sendable {
     }
 
     package var state: MemberState { status.withLock { $0.state } }
+    /// Whether `Admission` has allowed the roles to start.
+    package var isAdmitted: Bool { [.member, .stopping].contains(state) }
     package var record: AdmissionRecord { status.withLock { $0.record } }
     package var opened: OpenedMember? { status.withLock { $0.opened } }
     /// Why the member waits, if it does.

@@ -202,6 +202,25 @@ struct RepairPlanTests {
         }
     }
 
+    @Test("a restored member that a former leader has found behind votes once all are restored")
+    func allRestored() {
+        func new(origin: UInt64) -> DataSummary {
+            var summary = dataSummary(lineage: 0, term: 1, index: 3)
+            summary.lineage.origin = origin
+            return summary
+        }
+        func votes(_ own: DataSummary, third: DataSummary?) -> Bool {
+            let peers = [peer(1, .behind, own)] + (third.map { [peer(3, .member, $0)] } ?? [])
+            return Electorate(localID: 2, own: own, members: members, peers: peers)
+                .permitsVote(despite: .lostEntries, isContradicted: false, seconds: 0)
+        }
+        let (restored, emptied) = (new(origin: 99), new(origin: 1))
+        #expect(votes(restored, third: restored))
+        #expect(!votes(restored, third: nil))
+        #expect(!votes(restored, third: dataSummary()))
+        #expect(!votes(emptied, third: emptied))
+    }
+
     @Test("a torn tail alone only delays the vote")
     func tornTail() {
         #expect(!votes(.tornTail, [peer(1)]) && votes(.tornTail, [peer(1)], seconds: 3))

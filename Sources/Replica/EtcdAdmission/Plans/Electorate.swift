@@ -70,7 +70,11 @@ struct Electorate: Sendable {
             (term: hasTerms ? dataSummary.lastTerm : 0, index: dataSummary.end?.index ?? 0, id: id)
         }
         // An emptied member with the state `new` has only the initial entries, of term 1.
-        let hasNewWAL = doubtful.contains { $0.dataSummary.lastTerm == 1 }
+        // So has a restored member, but if all voters are restored, none has data to wait for.
+        let areAllRestored =
+            own.isJustRestored
+            && others.allSatisfy { peers[$0]?.dataSummary.isJustRestored == true }
+        let hasNewWAL = !areAllRestored && doubtful.contains { $0.dataSummary.lastTerm == 1 }
         return !others.isEmpty && members.voters.contains { $0.id == localID }
             && !hasNewWAL && ranks.allSatisfy { $0.index > 0 } && lacking <= ranks.count
             && ranks.count { $0 > ranks[0] } < lacking

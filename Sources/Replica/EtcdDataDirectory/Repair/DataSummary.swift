@@ -41,6 +41,11 @@ package struct DataSummary: Sendable, Hashable, CustomStringConvertible {
             term: max(start.end.term, status.term), index: max(start.end.index, status.committed))
     }
 
+    /// Whether the data is a restored backup, to which no request has been applied yet.
+    package var isJustRestored: Bool {
+        lineage.value == 0 && lineage.origin != 0 && lineage.origin != Lineage.emptyOrigin
+    }
+
     package var description: String {
         guard revision > 0 else { return "keys that cannot be counted" }
         let time = RevisionTime(revision: revision, time: changedAt).timeText
