@@ -2,6 +2,7 @@
 //  files.
 
 import EtcdBackend
+import EtcdLease
 import EtcdMembership
 import EtcdProto
 import EtcdWAL
@@ -136,6 +137,47 @@ struct StartPlanTests {
         try makeDatabase(applied: 19)
         try expectRejection(
             "holds entries up to 19, but the newest snapshot is at 20", advice: rebuild)
+    }
+
+    enum Flip: CaseIterable { case nothing, oldSegment, endOfWAL, snapshotFile, database }
+
+    @Test(
+        "files that do not fit together count as intact only if they pass their checksums",
+        arguments: Flip.allCases, [true, false])
+    func mismatchBesideCorruption(flip: Flip, isOlder: Bool) throws {
+        try makeLog()
+        try makeDatabase(applied: isOlder ? 19 : 22, term: isOlder ? 2 : 3)
+        func change(_ path: String?, at offset: ([UInt8]) -> Int?) throws {
+            let path = try #require(path)
+            var content = try #require(disk[path])
+            content[try #require(offset(content))] ^= 0x40
+            disk[path] = content
+        }
+        var part: StorageCorruption.Part = isOlder ? .database : .log
+        switch flip {
+        case .nothing: break
+        case .oldSegment:
+            try change(segments().first) { _ in 2_000 }
+            part = .log
+        case .endOfWAL: try change(segments().last) { $0.lastIndex { $0 != 0 } }
+        case .snapshotFile:
+            let name = try disk.list(directory.snapshots).first { $0.hasSuffix(".snap") }
+            try change(name.map { "\(directory.snapshots)/\($0)" }) { $0.count / 2 }
+        case .database:
+            // A value that a startup does not read.
+            let value = [UInt8](repeating: 7, count: 10_000)
+            let backend = try Backend.open(
+                path: directory.database, in: disk, buckets: V3State.buckets,
+                settings: Backend.Settings())
+            backend.put(Lessor.bucket, key: Bytes("key"), value: Bytes(value))
+            try backend.commit()
+            backend.close()
+            try change(directory.database) { $0.firstRange(of: value.prefix(16))?.lowerBound }
+            part = .database
+        }
+        let found = #expect(throws: BootstrapError.self) { try open() }?.corruption
+        #expect(found?.evidence == (flip == .nothing ? .mismatch : .unreadable))
+        #expect(found?.part == part)
     }
 
     @Test(

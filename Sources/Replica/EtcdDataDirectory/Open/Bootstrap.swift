@@ -200,7 +200,12 @@ package enum Bootstrap {
                 examined = log
                 return log.contents
             }
-        } catch {
+        } catch var error {
+            if let mismatch = error as? StorageMismatch {
+                examined?.close()
+                error = mismatch.verifyingChecksums(
+                    of: directory, in: fileSystem, invalidEnd: examined?.contents.invalidEnd)
+            }
             throw BootstrapError(
                 description: "cannot open the data directory, and nothing was changed: "
                     + explanation(of: error, in: directory, fileSystem),

@@ -9,16 +9,6 @@ import EtcdWAL
 import Raft
 package import RuntimeCore
 
-/// Why a member cannot start from its files, although each of them can be read.
-package struct StorageMismatch: Error, Sendable, CustomStringConvertible {
-    package let path: String
-    package let description: String
-    /// The part that a repair must replace. In doubt it is the WAL, whose repair replaces all
-    /// files.
-    var part = StorageCorruption.Part.log
-    var evidence = StorageCorruption.Evidence.mismatch
-}
-
 /// What a startup finds in a data directory: the snapshot to start from, and the WAL entries after
 /// it. Creating a plan changes no file, and throws if the files do not fit together.
 package struct StartPlan {
