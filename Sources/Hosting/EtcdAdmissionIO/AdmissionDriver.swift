@@ -21,7 +21,8 @@ import RuntimePosix
 
 /// The operations of `Admission` that need the components of the whole member process.
 package protocol AdmissionHost {
-    /// Serves the peer and metrics ports until `open` is called, unless they are served already.
+    /// Serves the peer and metrics ports until `open` is called. Does nothing if they are served
+    /// already, also by the replica.
     mutating func listen(peers: any HTTPHandler, metrics: any HTTPHandler) async throws
     /// Opens or creates the member's files, and creates its replica without starting it.
     ///
@@ -73,14 +74,16 @@ package struct AdmissionDriver: Sendable {
         var admission = Admission(local)
         return try await admission.drive { query in
             do {
-                switch query {
-                case .listen:
-                    try await host.listen(
-                        peers: AdmissionHandler(self, next: links),
-                        metrics: WaitingProbes(local: local))
-                    return .done
-                case .open(let mode):
+                if case .open(let mode) = query {
                     return .opened(try await host.open(mode, joined: versionToKeep(joining: mode)))
+                }
+                // Any other query may take long, or reach this process through a proxy.
+                try await host.listen(
+                    peers: AdmissionHandler(self, next: links), metrics: WaitingProbes(local: local))
+                switch query {
+                case .reportState:
+                    local.reportState()
+                    return .done
                 case .fetchDatabase(let member, let question):
                     return await attempt { try await fetchDatabase(of: member, question, host) }
                 default: return try await perform(query)
@@ -133,7 +136,7 @@ package struct AdmissionDriver: Sendable {
             // While the member only waits for a quorum, clients wait too, as they do with etcd.
             if let situation = local.situation, situation != .noMajority { clients.refuseConnections() }
             return nil
-        case .listen, .open, .fetchDatabase: preconditionFailure("\(query) needs a host")
+        case .reportState, .open, .fetchDatabase: preconditionFailure("\(query) belongs to a startup")
         }
         return .done
     }

@@ -65,6 +65,7 @@ package struct AdmissionHandler: HTTPHandler {
         if head.method == "GET", head.target == MemberWait.path {
             WaitHandler(local: local).handle(head, body: body, responder: responder)
         } else if head.method == "GET", head.target.hasPrefix(PeerReport.path) {
+            guard local.reportsState else { return responder.respond(503, "starting\n") }
             let (id, clusterID) = caller(after: PeerReport.path)
             var report = local.report(for: id, of: clusterID)
             for (peer, counters) in running?.transport.traffic ?? [] {
@@ -97,7 +98,8 @@ package struct AdmissionHandler: HTTPHandler {
     /// Such a message must not wait in the mailbox. For example, a restored member waits until its
     /// peers are restored, too, and would then act on the heartbeats of their former leader.
     private func isEarlyRaftMessage(_ head: EtcdHTTPServer.HTTPRequestHead) -> Bool {
-        running != nil && head.method == "POST" && head.target.hasPrefix("/raft") && !local.isAdmitted
+        running != nil && head.method == "POST" && head.target.hasPrefix("/raft")
+            && !local.isAdmitted
     }
 }
 

@@ -63,8 +63,9 @@ package struct Admission: Procedure {
         /// The `Question` contains the peer's URL. It contains no URL if the peer runs etcd, which
         /// sends its database only through the client API. Response: `done`.
         case fetchDatabase(of: Member, Question)
-        /// Serve the peer and metrics ports, unless they are served already. Response: `done`.
-        case listen
+        /// Respond to the surveys of peers from now on, although no files are open. Response:
+        /// `done`.
+        case reportState
         /// Open or create the files, make the replica, and serve its peer port. Start no role.
         /// Response: `opened`.
         case open(BootstrapMode)

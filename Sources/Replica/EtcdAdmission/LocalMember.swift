@@ -91,6 +91,7 @@ package final class LocalMember: Sendable {
         /// URLs.
         var isIdentified = false
         var isServing = false
+        var reportsState = false
         var ignoresForce = false
         var callers: [String] = []
         /// The peers that wait because their data conflicts with that of this serving member.
@@ -292,6 +293,13 @@ package final class LocalMember: Sendable {
             || settings.clusterState == .existing || !settings.newcomer.endpoints.isEmpty
         return joins ? .joining : .forming
     }
+
+    /// Whether peers may have the `report` of this process. Before that, it would call a member
+    /// empty whose files have not been examined yet.
+    package var reportsState: Bool { status.withLock { $0.reportsState || $0.opened != nil } }
+
+    /// Executes `Admission.Query.reportState`.
+    package func reportState() { status.withLock { $0.reportsState = true } }
 
     /// Returns this process's state for a peer that asks. The caller adds `receivedBytes`, which
     /// only the transport knows.

@@ -93,7 +93,7 @@ struct AdmissionRecordTests {
         settings.forcesNewCluster = true
         var admission = Admission(
             LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
-        guard case .ask(.listen) = admission.run(.wake, now: ManualClock.start.monotonic) else {
+        guard case .ask(.reportState) = admission.run(.wake, now: ManualClock.start.monotonic) else {
             Issue.record("the member does not begin to form its cluster")
             return
         }

@@ -81,6 +81,9 @@ struct MemberStart: AdmissionHost {
                 metadata: ["wal-dir": "\(directory.wal)"])
         }
         ports = try ReservedPorts(config, inherited: systemd.inheritedSockets, logger: logger)
+        // As with etcd, peers that connect wait for a response. A proxy in front of the port may
+        // give up after refused connections.
+        try ports.listenForPeers()
         let loops = EventLoops(count: EventLoops.suitableCount)
         self.loops = loops
         try DirectoryAccess.run(directory, in: files, logger: logger)
@@ -120,20 +123,21 @@ struct MemberStart: AdmissionHost {
             throw ProcessRestart(ignoresForce: local.ignoresForce)
         } catch let full as DiscoveryClusterFull {
             // Release the ports, because the process continues as a proxy on the same addresses.
+            await closeEarlyListeners()
             ports.release()
             throw full
         }
     }
 
     mutating func listen(peers: any HTTPHandler, metrics: any HTTPHandler) async throws {
-        guard earlyListeners.isEmpty else { return }
+        guard earlyListeners.isEmpty, opened == nil else { return }
         let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
         earlyListeners = [
             try await Listeners.open(
                 try ports.peers.map { try $0.duplicate() }, loops: loops,
                 settings: ListenerSettings(maxConnections: shares.peers),
                 heldBytesMax: Listeners.peerHeldBytesMax, tls: { [tls] in tls.forPeers($0) },
-                handler: peers, what: "link test", logger: logger),
+                handler: peers, what: "early peer", logger: logger),
             try await Listeners.open(
                 try ports.metrics.map { try $0.duplicate() }, loops: loops,
                 settings: ListenerSettings(config, maxConnections: shares.metrics),
@@ -142,12 +146,19 @@ struct MemberStart: AdmissionHost {
         ]
     }
 
+    /// The ports stay bound, and connections wait in the kernel for the next listeners.
+    private mutating func closeEarlyListeners() async {
+        for early in exchange(&earlyListeners, with: []) { await early.drain(graceMilliseconds: 0) }
+    }
+
     mutating func open(_ mode: BootstrapMode, joined: SemanticVersion?) async throws -> OpenedMember
     {
-        for early in exchange(&earlyListeners, with: []) { await early.drain(graceMilliseconds: 0) }
+        await closeEarlyListeners()
+        switch mode {
         // Only `listen` proves that the ports are free, so call it before a new WAL is created.
-        // Peers that connect meanwhile wait for a response, as they do while etcd opens its files.
-        if case .restart = mode { try ports.listenForPeers() } else { try ports.listen() }
+        case .newCluster, .existingCluster: try ports.listen()
+        case .restart: break
+        }
         CrashReport.markBusError(at: admission.local.files.busErrorMark)
         let files = try storage.open(mode, joined: joined, tokens: tokens)
         let parts = try assemble(files)

@@ -39,7 +39,7 @@ struct FirstStart: AdmissionState {
             return begin(.returning(rejoin), among: settings.initialMembers, round)
         }
         if settings.joins {
-            try round.ask(.listen)
+            try round.ask(.reportState)
             return try join(as: settings.newcomer, round)
         }
         let (own, configured) = try initialMembers(round)
@@ -86,7 +86,7 @@ struct FirstStart: AdmissionState {
     private mutating func returnToCallers(_ own: Member, _ round: Round) throws
         -> Admission.Transition?
     {
-        try round.ask(.listen)
+        try round.ask(.reportState)
         guard exchange(&hasWaitedForCalls, with: true) else {
             return .wait(milliseconds: Self.callMilliseconds)
         }
@@ -195,7 +195,7 @@ struct FirstStart: AdmissionState {
     private mutating func formOrJoin(_ round: Round) throws -> Admission.Transition {
         guard var plan else { preconditionFailure("there is no plan") }
         defer { self.plan = plan }
-        try round.ask(.listen)
+        try round.ask(.reportState)
         let message: Logger.Message = "waiting to bootstrap or join a cluster"
         switch plan.nextStep(try round.survey(plan.peers + round.callers)) {
         case .wait(let situation, let reason):

@@ -110,7 +110,7 @@ struct Repair: AdmissionState {
         if isAlone, !rebuilds { throw failure }
         try checkPermitted(local)
         if rebuilds, let lack = local.files.lackOfRoom() {
-            try round.ask(.listen)
+            try round.ask(.reportState)
             return wait(Self.loginMilliseconds, .corrupted, lack)
         }
         if rebuilds {
@@ -120,7 +120,7 @@ struct Repair: AdmissionState {
                 $0.state = MemberState(corruption)
                 $0.dataSummary = plan.origin.dataSummary
             }
-            try round.ask(.listen)
+            try round.ask(.reportState)
         }
         local.logger.error(
             corruption.evidence == .superseded

@@ -172,7 +172,7 @@ extension SimulatedCluster {
         case .fetchDatabase(let source, _):
             if random.oneIn(2) { planDiskFault(of: member, inStart: true) }
             fetchDatabase(of: source, to: member, in: host, respond)
-        case .listen:
+        case .reportState:
             start.isListening = true
             try respond(.done)
         case .open(let mode): try respond(try open(member, start, mode))
