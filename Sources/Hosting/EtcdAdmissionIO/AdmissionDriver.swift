@@ -42,6 +42,9 @@ package struct AdmissionDriver: Sendable {
     /// The length of the SHA-256 digest that follows the database in a response to Snapshot.
     private static let digestBytes = 32
 
+    /// Keeps the claim on the data directory until the process ends.
+    private static let directoryLock = Locked<DirectoryLock?>(nil)
+
     package let local: LocalMember
     package let delivery = ExpectedDelivery()
     package let clients: WaitingPorts
@@ -74,16 +77,18 @@ package struct AdmissionDriver: Sendable {
         var admission = Admission(local)
         return try await admission.drive { query in
             do {
-                if case .open(let mode) = query {
-                    return .opened(try await host.open(mode, joined: versionToKeep(joining: mode)))
+                if query.needsPeerPort {
+                    try await host.listen(
+                        peers: AdmissionHandler(self, next: links),
+                        metrics: WaitingProbes(local: local))
                 }
-                // Any other query may take long, or reach this process through a proxy.
-                try await host.listen(
-                    peers: AdmissionHandler(self, next: links), metrics: WaitingProbes(local: local))
                 switch query {
+                case .lockDirectory: return await attempt { try lockDirectory() }
                 case .reportState:
                     local.reportState()
                     return .done
+                case .open(let mode):
+                    return .opened(try await host.open(mode, joined: versionToKeep(joining: mode)))
                 case .fetchDatabase(let member, let question):
                     return await attempt { try await fetchDatabase(of: member, question, host) }
                 default: return try await perform(query)
@@ -134,11 +139,21 @@ package struct AdmissionDriver: Sendable {
             // `Admission` repeats the announcement every minute, which extends the timeout again.
             systemd.starting(status: text, moreSeconds: 120)
             // While the member only waits for a quorum, clients wait too, as they do with etcd.
-            if let situation = local.situation, situation != .noMajority { clients.refuseConnections() }
+            if let situation = local.situation, situation != .noMajority {
+                clients.refuseConnections()
+            }
             return nil
-        case .reportState, .open, .fetchDatabase: preconditionFailure("\(query) belongs to a startup")
+        case .lockDirectory, .reportState, .open, .fetchDatabase:
+            preconditionFailure("\(query) belongs to a startup")
         }
         return .done
+    }
+
+    private func lockDirectory() throws {
+        let directory = local.settings.directory
+        let lock = try DirectoryLock(directory.root)
+        try DirectoryLock.checkUnlocked(directory.lockableFiles(in: PosixFileSystem()))
+        Self.directoryLock.withLock { $0 = lock }
     }
 
     private func attempt(_ body: () async throws -> Void) async -> Admission.Event {
@@ -230,6 +245,18 @@ package struct AdmissionDriver: Sendable {
             throw BootstrapError(description: String(buffer: response.body))
         }
         try files.rename(DatabaseRecords.receivedPath(0, in: parentPath(of: path)), to: path)
+    }
+}
+
+extension Admission.Query {
+    /// Whether the process must respond on its peer port from this query on. That is so whenever it
+    /// waits for other processes: they may be waiting for it, and a proxy may pass its own request
+    /// back to it.
+    fileprivate var needsPeerPort: Bool {
+        switch self {
+        case .lockDirectory, .open: false
+        default: true
+        }
     }
 }
 

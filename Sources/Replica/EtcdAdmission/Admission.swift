@@ -41,6 +41,9 @@ package struct Admission: Procedure {
     /// An operation that the driver must perform. It responds with the `Event` that each case
     /// names, or with `failed`.
     package enum Query: Sendable, Hashable {
+        /// Claim the data directory until the process ends. Fails if another process uses it.
+        /// Response: `done`.
+        case lockDirectory
         /// Request a `PeerReport` from each of the peer URLs, concurrently. Response: `survey`.
         case survey(Question)
         /// Request the hashes of the keys at peer URLs; revision 0 is the latest one. Response:
@@ -90,7 +93,8 @@ package struct Admission: Procedure {
     }
 
     enum State {
-        /// A repair step that a crash has interrupted is completed, and then the files are opened.
+        /// The process claims the data directory, completes a repair step that a crash has
+        /// interrupted, and then opens the files.
         case starting(hasResumed: Bool)
         /// There is no WAL. The member bootstraps a cluster, or joins one.
         case empty(FirstStart)

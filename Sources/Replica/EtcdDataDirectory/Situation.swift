@@ -6,6 +6,8 @@ package import RuntimeCore
 /// log, and the heading of a section in troubleshooting.md. If members name different situations,
 /// an operator resolves them in the order in which the cases are declared here.
 package enum Situation: String, Sendable, CaseIterable {
+    /// Another process uses the data directory.
+    case locked
     /// The cluster requires a password or a certificate, and rejects this member's requests.
     case noLogin = "no-login"
     /// The settings do not fit the cluster.
@@ -44,7 +46,7 @@ package enum Situation: String, Sendable, CaseIterable {
         switch self {
         case .missingFiles, .copy, .otherData, .peersDiffer, .lostQuorum, .corrupted, .removed:
             .offlineTool
-        case .noLogin, .wrongSettings, .emptied, .moved, .behind, .noMajority: nil
+        case .locked, .noLogin, .wrongSettings, .emptied, .moved, .behind, .noMajority: nil
         }
     }
 }

@@ -73,12 +73,37 @@ struct AdmissionRecordTests {
         settings.initialMembers = members
         var admission = Admission(
             LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
-        switch admission.run(.wake, now: ManualClock.start.monotonic) {
+        switch admission.runWithFreeDirectory() {
         case .ask(let query): #expect(hasWAL && query == .open(.restart(forcesNewCluster: false)))
         case .finish(.stop(.failed(let error))):
             #expect(!hasWAL && error.situation == .missingFiles)
         default: Issue.record("the start neither opens its files nor ends")
         }
+    }
+
+    @Test("a member changes no file while its directory is in use, and keeps its advice current")
+    func lockedDirectory() {
+        let record = Array("phase emptying\n".utf8)
+        disk[directory.admission] = record
+        let settings = AdmissionSettings(
+            directory: directory,
+            newcomer: Newcomer(
+                name: "a", peerURLs: ["http://a:1"], endpoints: [], replaces: "", promotes: true,
+                maxLearners: 1, electionMilliseconds: 1_000))
+        var admission = Admission(
+            LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
+        // The reason changes for a moment, at second 10.
+        let announcements = (0..<140 as Range<UInt64>).filter { second in
+            let now = ManualClock.start.monotonic.advanced(byMilliseconds: 1_000 * second)
+            _ = admission.run(.wake, now: now)
+            let failure = BootstrapError(description: second == 10 ? "the WAL" : "the database")
+            guard case .ask(.announce) = admission.run(.failed(failure), now: now) else {
+                return false
+            }
+            return true
+        }
+        #expect(announcements == [0, 10, 15, 75, 135])
+        #expect(disk[directory.admission] == record)
     }
 
     @Test("without a log, --force-new-cluster has no effect")
@@ -93,9 +118,17 @@ struct AdmissionRecordTests {
         settings.forcesNewCluster = true
         var admission = Admission(
             LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
-        guard case .ask(.reportState) = admission.run(.wake, now: ManualClock.start.monotonic) else {
+        guard case .ask(.reportState) = admission.runWithFreeDirectory() else {
             Issue.record("the member does not begin to form its cluster")
             return
         }
+    }
+}
+
+extension Admission {
+    /// Begins the admission, and returns its step after it has claimed the data directory.
+    fileprivate mutating func runWithFreeDirectory() -> ProcedureStep<Query, Outcome> {
+        _ = run(.wake, now: ManualClock.start.monotonic)
+        return run(.done, now: ManualClock.start.monotonic)
     }
 }

@@ -68,6 +68,12 @@ private struct Row: Sendable, CustomTestStringConvertible {
         Row(name: "replace", logs: "moved the corrupted files aside") {
             try $0.make(.breaksLog, on: [0])
         },
+        Row(name: "locked") { run in
+            let member = run.cluster.members[0]
+            run.stop(member)
+            member.isDirectoryInUse = true
+            try run.start([member])
+        },
         Row(name: "no-login", state: .auto) { run in
             run.cluster.members[0].hasLogin = false
             try run.make(.breaksLog, on: [0])

@@ -244,6 +244,8 @@ final class SimulatedMember {
     var wasRemoved = false
     /// Its removal was requested.
     var isLeaving = false
+    /// Whether a process that is not simulated has locked the data directory.
+    var isDirectoryInUse = false
     /// The last entry whose response this member has sent since its disk last lost or rejected a
     /// write (Ordering.md, *commit index before replies*).
     private var respondedUpTo: LogIndex = 0

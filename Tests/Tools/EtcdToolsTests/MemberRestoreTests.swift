@@ -126,14 +126,28 @@ import Testing
 
     @Test(
         "The lock of a running member or of etcd stops a restore",
-        arguments: ["", "/member/snap/db", "/../../wal/0000000000000000-0000000000000000.wal"])
+        arguments: ["/member/snap/db", "/../../wal/0000000000000000-0000000000000000.wal"])
     func running(locked: String) async throws {
         #expect(try await restore(keys: 1) == 0)
-        let file = try place.files.open(
-            directory.root + locked, locked.isEmpty ? .read : .readWrite, permissions: 0o600)
+        let file = try place.files.open(directory.root + locked, .readWrite, permissions: 0o600)
         defer { file.close() }
         try file.lock()
         #expect(try await restore(keys: 2, "--move-aside") == 1)
         #expect(try entries()[0] == ["member"])
+    }
+
+    @Test("A member without open files stops a restore, and the flock of a script does not")
+    func lockedDirectory() async throws {
+        #expect(try await restore(keys: 1) == 0)
+        let script = try place.files.open(directory.root, .read, permissions: 0o600)
+        defer { script.close() }
+        try script.lock()
+        do {
+            let member = try DirectoryLock(directory.root)
+            defer { withExtendedLifetime(member) {} }
+            #expect(try await restore(keys: 2, "--move-aside") == 1)
+            #expect(try entries()[0] == ["member"])
+        }
+        #expect(try await restore(keys: 3, "--move-aside") == 0)
     }
 }

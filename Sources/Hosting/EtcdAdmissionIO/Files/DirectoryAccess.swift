@@ -1,7 +1,6 @@
 //  Checks whether a member can use the data directory.
 
 package import EtcdDataDirectory
-import Glibc
 package import Logging
 import RuntimeCore
 package import RuntimePosix
@@ -14,9 +13,6 @@ package enum DirectoryAccess {
     {
         do throws(FileError) {
             try files.createDirectory(directory.root, permissions: 0o700)
-            // This shared lock lasts until the process ends. It only shows `snapshot restore` that
-            // a member is running, even if it has no files yet.
-            flock(open(directory.root, O_RDONLY | O_CLOEXEC), LOCK_SH | LOCK_NB)
             if let info = try files.info(directory.root), info.permissions & 0o077 != 0 {
                 logger.warning(
                     "check file permission: other users can access the data directory",

@@ -1,4 +1,4 @@
-//  The states `starting` and `stopping` of `Admission`, which never wait.
+//  The states `starting` and `stopping` of `Admission`.
 
 import EtcdDataDirectory
 import EtcdMembership
@@ -8,8 +8,22 @@ import Raft
 import RuntimeCore
 
 extension Round {
-    /// Completes a repair step that a crash has interrupted.
+    private static let lockPauseMilliseconds: UInt64 = 100
+
+    /// Waits until no other process uses the data directory, as etcd does. Then completes a repair
+    /// step that a crash has interrupted.
     func resume() throws -> Admission.Transition {
+        if let failure = try failure(of: .lockDirectory) {
+            let notice = Notice(
+                .locked, "waiting for another process to release the data directory",
+                reason: "\(failure). This member starts as soon as that process has ended")
+            return .wait(milliseconds: Self.lockPauseMilliseconds, notice)
+        }
+        if local.situation == .locked {
+            // The other process may have changed what this one has checked before its admission.
+            local.logger.info("the data directory is free; starting with it")
+            return .stop(.repaired)
+        }
         try checkRecord()
         try local.change { files in
             try files.resume()
@@ -33,6 +47,9 @@ extension Round {
             return try open(.restart(forcesNewCluster: local.forcesNewCluster))
         } catch let failure as BootstrapError where failure.corruption != nil {
             return .enter(.corrupted(Repair(failure, in: self)))
+        } catch let failure as BootstrapError where failure.situation == .locked {
+            // etcd or a tool has just locked a file. The restart closes the other files, and waits.
+            return .stop(.repaired)
         }
     }
 

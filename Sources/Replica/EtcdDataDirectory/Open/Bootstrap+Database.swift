@@ -86,6 +86,7 @@ extension Bootstrap {
             throw BootstrapError(
                 description: "cannot open the database \(directory.database): "
                     + explanation(of: error, in: directory, fileSystem),
+                situation: Situation(lockIn: error),
                 corruption: StorageCorruption(found: error), adviceTopic: AdviceTopic(of: error))
         }
     }

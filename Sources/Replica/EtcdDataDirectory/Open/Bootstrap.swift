@@ -31,6 +31,11 @@ package struct DataDirectory: Sendable, Hashable {
     package var restoreDownload: String { "\(root)/restore.part" }
     /// The file of `Timeline`.
     package var times: String { "\(root)/member/times" }
+
+    /// Returns the paths of the files that members and tools lock while they use them.
+    package func lockableFiles(in files: any FileSystem) -> [String] {
+        [database] + ((try? WAL.segments(through: .max, in: wal, fileSystem: files)) ?? [])
+    }
 }
 
 /// An error that prevents a member from starting, or a tool from using a data directory. Its text
@@ -209,6 +214,7 @@ package enum Bootstrap {
             throw BootstrapError(
                 description: "cannot open the data directory, and nothing was changed: "
                     + explanation(of: error, in: directory, fileSystem),
+                situation: Situation(lockIn: error),
                 corruption: StorageCorruption(found: error), adviceTopic: AdviceTopic(of: error))
         }
         guard let examined else { preconditionFailure("a plan without a WAL") }

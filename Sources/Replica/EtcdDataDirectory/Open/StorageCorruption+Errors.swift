@@ -28,3 +28,15 @@ extension StorageCorruption {
         }
     }
 }
+
+extension Situation {
+    /// Returns `locked` if the error says that another process has locked a file, and otherwise
+    /// `nil`.
+    init?(lockIn error: any Error) {
+        switch error {
+        case let error as WALError where error.kind == .locked: self = .locked
+        case BackendError.file(let error) where error.kind == .locked: self = .locked
+        default: return nil
+        }
+    }
+}

@@ -55,6 +55,8 @@ extension Situation {
     /// What the operator should do first, and the section of the manual that has the alternatives.
     var step: String {
         switch self {
+        case .locked:
+            "find out which other process uses the data directory; see troubleshooting.md#locked"
         case .noLogin:
             "give the member credentials with ETCD_JOIN_USER (--join-user) and "
                 + "ETCD_JOIN_PASSWORD_FILE; see troubleshooting.md#no-login"

@@ -2,7 +2,6 @@
 
 import EtcdCommandLine
 import EtcdDataDirectory
-import Glibc
 import RuntimeCore
 import RuntimePosix
 
@@ -25,8 +24,7 @@ final class RestoreTarget {
     private let policy: Policy
     private let owner: Ownership?
     private let files = PosixFileSystem()
-    /// The data directory, while it is locked.
-    private var lock: CInt?
+    private var lock: DirectoryLock?
     /// The steps that undo the changes so far, oldest first.
     private var undoSteps: [() throws -> Void] = []
 
@@ -37,8 +35,6 @@ final class RestoreTarget {
         self.policy = policy
         self.owner = owner
     }
-
-    deinit { if let lock { close(lock) } }
 
     /// The place of the new database until `install`.
     var download: String { directory.restoreDownload }
@@ -105,17 +101,11 @@ final class RestoreTarget {
     /// Throws if a member or another restore uses the data directory, or if its data must stay.
     private func checkUnused() throws {
         // A member of ours locks the directory even before it has data. etcd locks only its files.
-        let descriptor = lock ?? open(directory.root, O_RDONLY | O_CLOEXEC)
-        lock = descriptor
-        if flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {
-            throw ToolError(
-                "\(directory.root) is in use by another process: \(ToolError.stopAdvice)")
-        }
-        let segments = try Self.segments(in: directory.wal).map { "\(directory.wal)/\($0)" }
-        for path in [directory.database] + segments {
-            let file = try? files.open(path, .read, permissions: 0o600)
-            defer { file?.close() }
-            try file?.lock()
+        do {
+            if lock == nil { lock = try DirectoryLock(directory.root) }
+            try DirectoryLock.checkUnlocked(directory.lockableFiles(in: files))
+        } catch {
+            throw ToolError("\(error): \(ToolError.stopAdvice)")
         }
         if policy == .needsNoMember, try hasData() {
             throw ToolError(

@@ -154,6 +154,9 @@ extension SimulatedCluster {
     ) throws {
         guard let start = member.start else { return }
         switch query {
+        case .lockDirectory:
+            try respond(
+                member.isDirectoryInUse ? .failed(BootstrapError(description: "in use")) : .done)
         case .survey(let question):
             survey(question, by: member, in: host) { try respond(.survey($0)) }
         case .hashes(let urls, let clusterID, let revision):

@@ -40,6 +40,7 @@ extension OperatorSimulation {
         let present = member.start?.local.wait?.reason ?? ""
         let reason = present.isEmpty ? member.lastReason : present
         switch situation {
+        case .locked: member.isDirectoryInUse = false
         case .noLogin:
             for machine in cluster.members { machine.hasLogin = true }
         case .wrongSettings where reason.contains("--max-learners"):
