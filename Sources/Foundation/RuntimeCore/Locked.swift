@@ -32,7 +32,7 @@ package struct Locked<Value: ~Copyable>: ~Copyable, Sendable {
 /// every request reads.
 ///
 /// Readers cannot starve a writer: once a writer waits, new readers wait behind it. So a thread
-/// that has the lock must not take it again, not even to read.
+/// that has the lock must not take it again, not even to read. A debug build traps if it does.
 @usableFromInline
 package struct ReadWriteLocked<Value: ~Copyable>: ~Copyable, Sendable {
     @usableFromInline let storage: LockStorage<Value>
@@ -130,11 +130,64 @@ struct PosixLock {
         pthread_rwlock_init(rwlock, &attributes)
     }
 
-    @usableFromInline func lockForReading() { check(pthread_rwlock_rdlock(rwlock)) }
-    @usableFromInline func lockForWriting() { check(pthread_rwlock_wrlock(rwlock)) }
-    @usableFromInline func unlockReadWriteLock() { pthread_rwlock_unlock(rwlock) }
+    @usableFromInline
+    func lockForReading() {
+        HeldLocks.add(memory)
+        check(pthread_rwlock_rdlock(rwlock))
+    }
+
+    @usableFromInline
+    func lockForWriting() {
+        HeldLocks.add(memory)
+        check(pthread_rwlock_wrlock(rwlock))
+    }
+
+    @usableFromInline
+    func unlockReadWriteLock() {
+        pthread_rwlock_unlock(rwlock)
+        HeldLocks.removeLast()
+    }
 
     private func check(_ code: Int32) {
         precondition(code == 0, "this thread has the lock already")
+    }
+}
+
+/// The readers-writer locks that the current thread holds. Only debug builds keep track of them.
+///
+/// The C library does not notice a nested read lock. It deadlocks only if a writer arrives in
+/// between, so tests would pass.
+private final class HeldLocks {
+    private static let key = {
+        var key = pthread_key_t()
+        pthread_key_create(&key) { held in
+            if let held { Unmanaged<AnyObject>.fromOpaque(held).release() }
+        }
+        return key
+    }()
+
+    private static var current: HeldLocks {
+        if let known = pthread_getspecific(key) {
+            return Unmanaged<HeldLocks>.fromOpaque(known).takeUnretainedValue()
+        }
+        let new = HeldLocks()
+        pthread_setspecific(key, Unmanaged.passRetained(new).toOpaque())
+        return new
+    }
+
+    private var locks: [UnsafeMutableRawPointer] = []
+
+    static func add(_ lock: UnsafeMutableRawPointer) {
+        #if DEBUG
+            let held = current
+            precondition(!held.locks.contains(lock), "this thread has the lock already")
+            held.locks.append(lock)
+        #endif
+    }
+
+    static func removeLast() {
+        #if DEBUG
+            current.locks.removeLast()
+        #endif
     }
 }

@@ -70,6 +70,20 @@ struct LockedTests {
         #expect(shared.failures.total == 0)
     }
 
+    #if DEBUG
+        @Test("a nested read lock traps, unless it is another lock")
+        func nesting() async {
+            let (first, second) = (Shared(), Shared())
+            #expect(first.pair.read { _ in second.pair.read { $0.0 } } == 0)
+            await #expect(processExitsWith: .failure) {
+                // Without Swift's handler, which takes seconds to print a backtrace.
+                for number in [SIGILL, SIGTRAP] { signal(number) { _ in _exit(1) } }
+                let shared = Shared()
+                shared.pair.read { _ in shared.pair.read { _ in } }
+            }
+        }
+    #endif
+
     @Test("an error releases the lock, and the value ends with it")
     func lifetime() {
         struct Failure: Error {}
