@@ -30,9 +30,14 @@ package struct WALSalvage: WALRecordReceiver {
     package init(fileSystem: any FileSystem, directory: String, after start: LogIndex) {
         let place = WALDirectory(fileSystem: fileSystem, path: directory)
         let names = (try? place.segments()) ?? []
-        for name in names.dropFirst(names.lastIndex { $0.firstIndex <= start } ?? 0) {
-            try? read(place.path(of: name), in: fileSystem)
-        }
+        var first = names.lastIndex { $0.firstIndex <= start } ?? 0
+        // Each segment begins with the metadata. If that is lost, an earlier segment still has it.
+        repeat {
+            entries = []
+            corruptedCount = 0
+            for name in names.dropFirst(first) { try? read(place.path(of: name), in: fileSystem) }
+            first -= 1
+        } while metadata == nil && first >= 0
         entries.removeAll { $0.index <= start }
     }
 

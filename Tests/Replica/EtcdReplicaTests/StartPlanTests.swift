@@ -120,6 +120,18 @@ struct StartPlanTests {
             "holds entries up to 30, but the WAL ends at", advice: "catches up by itself")
     }
 
+    @Test("a repair knows the member and its cluster, although the last segment has only zeros")
+    func blankLastSegment() throws {
+        try makeLog()
+        try makeDatabase(applied: 30)
+        let last = try #require(try segments().last)
+        disk[last] = disk[last]?.map { _ in 0 }
+        let error = #expect(throws: BootstrapError.self) { try open() }
+        #expect(error?.corruption?.evidence == .shortLog)
+        let origin = RepairOrigin(directory, in: disk)
+        #expect(origin.localID == 1 && origin.clusterID == 7)
+    }
+
     @Test("a torn end is not removed if the database has applied it")
     func appliedTear() throws {
         try makeLog()
