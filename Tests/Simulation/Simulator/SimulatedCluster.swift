@@ -483,6 +483,10 @@ final class SimulatedCluster {
 
     /// Ends all faults, and starts the members that are down. Pauses end by themselves.
     func heal() throws {
+        // A stop cannot be called off, so it ends as after the timeout of a supervisor.
+        for member in running where member.process?.procedures.hasAnnouncedStop == true {
+            try crash(member, restartAfter: 0)
+        }
         trace.add(time.now, nil, "everything heals")
         isHealed = true
         network.heal()

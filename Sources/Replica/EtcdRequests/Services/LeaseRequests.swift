@@ -55,13 +55,15 @@ package final class LeaseRequests: Sendable {
 
     /// Returns the remaining TTLs of the leases, which the next leader has asked for. From then on,
     /// this member renews no lease in the requested term. Returns `nil` if this member has not seen
-    /// a later term yet. Does not wait for any role.
+    /// a later term yet, or still lacks the TTLs of its own predecessor. Does not wait for any
+    /// role.
     ///
     /// A member that is about to stop returns no leases, so their TTLs restart, as in etcd. Clients
     /// that know only this member cannot send a keep-alive until it is back.
     package func handOver(_ request: LeaseTimesRequest) -> LeaseTimes? {
         if request.term <= replica.status.partingTerm.rawValue { return LeaseTimes() }
-        guard replica.status.term.rawValue > request.term else { return nil }
+        let inherits = replica.status.predecessor?.term.next.rawValue == request.term
+        guard replica.status.term.rawValue > request.term, !inherits else { return nil }
         // Read the index first, so that the leases are at least as new as the index.
         let applied = replica.status.applied.rawValue
         let leases = v3.lessor.handOver(term: request.term, now: replica.clock.monotonic())

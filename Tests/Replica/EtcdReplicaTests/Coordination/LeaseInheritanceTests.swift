@@ -80,6 +80,16 @@ struct LeaseInheritanceTests {
         #expect(fixture.v3.lessor.isPrimary)
     }
 
+    @Test("after two quick transfers, a member passes on only the times that it has inherited")
+    func twoTransfers() {
+        let bench = begin(after: 4)
+        status.publish(term: 6, committed: 0)
+        let request = LeaseTimesRequest(term: 5)
+        #expect(fixture.handler.leases.handOver(request) == nil)
+        bench.respond(Self.times)
+        #expect(fixture.handler.leases.handOver(request)?.leases.map(\.milliseconds) == [20_000])
+    }
+
     @Test("a member that gives up a term in order to stop hands no times over", arguments: [4, 5])
     func parting(term: UInt64) {
         status.publish(partingTerm: Term(term))

@@ -1,6 +1,6 @@
 //  Leases while the leader changes again and again (MVCCAndWatch.md, "Leases across leaders"): a
-//  crash restarts their TTLs, a transfer does not, and neither writes anything for them. `KVOracle`
-//  checks that none ends early.
+//  crash or a stop restarts their TTLs, a transfer does not, and none writes anything for them.
+//  `KVOracle` checks that none ends early.
 
 import EtcdLease
 import EtcdProto
@@ -47,7 +47,7 @@ extension Simulation {
             try renew(unrenewed.popFirst())
             if crashes > 0, random.oneIn(2) {
                 crashes -= 1
-                try crashLeader(of: ttl)
+                if random.oneIn(2) { try crashLeader(of: ttl) } else { try stopLeader(of: ttl) }
                 left = life
             } else if try !transferLeadership() {
                 left = life
@@ -112,14 +112,25 @@ extension Simulation {
     /// Nobody knows the last renewals afterwards, so every lease is due a full TTL.
     private mutating func crashLeader(of ttl: Int64) throws {
         let leader = try awaitPrimary()
-        let (lessor, now) = (leader.process!.replica.v3.lessor, leader.clock.monotonic())
-        for lease in lessor.leases()
-        where lessor.timeToLive(lease, withKeys: false, now: now)?.ttl ?? 0 > 0 {
+        for lease in leader.liveLeases {
             cluster.checkers.oracle.renewed(lease, seconds: ttl, now: cluster.time.now)
         }
         for member in random.oneIn(4) ? cluster.running : [leader] {
             try cluster.crash(member, restartAfter: UInt64(1 + random.below(2_000)) * 1_000_000)
         }
+    }
+
+    /// The leader's own clients cannot send keep-alives until it is back, so every lease that it
+    /// leaves behind is due a full TTL.
+    private mutating func stopLeader(of ttl: Int64) throws {
+        let (leader, began) = (try awaitPrimary(), cluster.time.now)
+        var live = leader.liveLeases
+        try cluster.restartGracefully(leader, after: UInt64(1 + random.below(2_000)) * 1_000_000)
+        try wait(until: began + Self.livenessNanoseconds, "the leader does not stop: ") {
+            if $0.primary === leader { live = leader.liveLeases }
+            return !leader.isRunning
+        }
+        for lease in live { cluster.checkers.oracle.renewed(lease, seconds: ttl, now: began) }
     }
 
     /// Returns false if the TTLs may restart: the election took more than one term, or the network
@@ -141,5 +152,15 @@ extension Simulation {
         if new == term { return true }
         cluster.occurrences[.leaderChangeOfLease] += 1
         return new == term.next && !cluster.losesLeaseTimes(of: term)
+    }
+}
+
+extension SimulatedMember {
+    /// The leases that have at least a second left on this member, which must be the primary.
+    fileprivate var liveLeases: [Int64] {
+        let (lessor, now) = (process!.replica.v3.lessor, clock.monotonic())
+        return lessor.leases().filter {
+            lessor.timeToLive($0, withKeys: false, now: now)?.ttl ?? 0 > 0
+        }
     }
 }

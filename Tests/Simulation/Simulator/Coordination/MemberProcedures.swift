@@ -65,7 +65,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// Stops a member as SIGTERM does, and starts it again, unless the faults have ended by then.
+    /// Stops a member as SIGTERM does, and starts it again.
     func restartGracefully(_ member: SimulatedMember, after nanoseconds: UInt64) throws {
         guard let process = member.process else { return }
         trace.add(time.now, member.number, "is asked to stop")
@@ -76,7 +76,6 @@ extension SimulatedCluster {
             logger: process.procedures.logger)
         try SimulatedDriver(transfer, on: member, in: self) {
             [unowned self, unowned member, unowned process] isTransferred in
-            if isHealed { return }
             try dispatchProcedures(of: member, process)
             if plan.hasOneLineage {
                 try checkers.oracle.checkState(of: process, member: member.number, "before a stop")

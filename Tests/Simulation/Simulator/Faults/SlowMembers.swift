@@ -63,7 +63,6 @@ extension Simulation {
         let list = first.process!.replica.members.list
         let voters = participants.filter { member in
             list.contains { $0.id == member.id && !$0.isLearner }
-                && !member.process!.procedures.hasAnnouncedStop
         }
         let ranked = voters.sorted {
             leadership.rank(of: $0.number) < leadership.rank(of: $1.number)
