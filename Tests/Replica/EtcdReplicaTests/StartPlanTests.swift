@@ -117,7 +117,7 @@ struct StartPlanTests {
         try makeDatabase(applied: 30)
         disk[try #require(try segments().last)] = nil
         try expectRejection(
-            "holds entries up to 30, but the WAL ends at", advice: "catches up by itself")
+            "holds entries up to 30, but the WAL ends at", advice: "it catches up if")
     }
 
     @Test("a repair knows the member and its cluster, although the last segment has only zeros")
@@ -140,7 +140,7 @@ struct StartPlanTests {
         let content = try #require(disk[path])
         disk[path] = Array(content.prefix(try #require(content.lastIndex { $0 != 0 }) - 200))
         try expectRejection(
-            "holds entries up to 30, but the WAL ends at 29", advice: "catches up by itself")
+            "holds entries up to 30, but the WAL ends at 29", advice: "it catches up if")
     }
 
     @Test("a database from before the snapshot is rejected")

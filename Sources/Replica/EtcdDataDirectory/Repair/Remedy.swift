@@ -63,8 +63,9 @@ package struct Remedy: Sendable, CustomStringConvertible {
             StartPlan.hasShortWAL(directory, in: fileSystem)
         {
             description =
-                "Start the member: it catches up by itself if the other members have a quorum, or "
-                + "if all of them run. If that is impossible, see \(Self.section)"
+                "Start the member: it catches up if the other members have a quorum, or if all of "
+                + "them run. Its log may ask you to move the leader first. If it cannot catch up, "
+                + "see \(Self.section)"
             alternative =
                 "Without a quorum, the member can continue from its database, in the same "
                 + "cluster. That keeps the writes in the database, and loses later ones. On each "
