@@ -82,12 +82,14 @@ def test_end_of_the_leader_restarts_the_ttl(closing):
     with harness.Cluster(flags=["--strict-reconfig-check=false"]) as cluster:
         lease = closing(Client(cluster.members[0].client)).grant(600).ID
         for end in (harness.Member.terminate, harness.Member.kill, cluster.remove):
-            leader, other = cluster.revived().leader(), cluster.followers()[0]
-            eventually(lambda: remaining(other, lease) <= 598, PATIENCE, "a part of the TTL to pass")
-            began = time.monotonic()
+            cluster.revived()
+            eventually(lambda: remaining(cluster.members[0], lease) <= 598, PATIENCE, "a part of the TTL to pass")
+            # If a busy machine causes an election from here on, that restarts the TTL, too.
+            began, leader = time.monotonic(), cluster.leader()
+            other = next(member for member in cluster.members if member is not leader)
             end(leader)
             # The new leader adds an election timeout, and the response is rounded down.
-            assert remaining(other, lease) >= 600 - (time.monotonic() - began), end.__name__
+            assert remaining(other, lease) >= 600 - (time.monotonic() - began), (end.__name__, leader.log_tail())
 
 
 @pytest.mark.release("3.5")

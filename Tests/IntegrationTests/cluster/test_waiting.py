@@ -165,6 +165,18 @@ def copy_of(member, name):
     return copy
 
 
+@case("locked")
+def locked(scene):
+    """As with two containers, the ports do not collide."""
+    old = scene.fixture("start")()
+    member = scene.closing(harness.Member(old.name, peer=old.peer))
+    member.data_dir, member.flags = old.data_dir, [f"--listen-peer-urls=http://127.0.0.1:{harness.free_port()}"]
+    assert "is in use by another process" in scene.leave_alone(member)
+    keys = fill(old, 5)
+    old.terminate()
+    assert_recovered([member], keys)
+
+
 @case("no-login", "repair", "auto")
 def no_login(scene, variant):
     members, keys = scene.three("--bcrypt-cost=4")

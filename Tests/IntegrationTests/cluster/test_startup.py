@@ -1,0 +1,155 @@
+"""Startups that meet something in their way: a wait, a lock, a proxy, or files with two faults. The member must serve
+afterwards. test_waiting.py has the waits that last for minutes."""
+
+import contextlib
+import select
+import shutil
+import socket
+import socketserver
+import threading
+import time
+
+import pytest
+
+import harness
+import releases
+from damage import (KEEPS_FILES, LOST_QUORUM, REPAIRED, destroy_database, fill, last_entry, overwrite_log_end, paths,
+                    restore, wait_for_log)
+from recovery import assert_recovered
+from v3_client import Client
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd gives no advice")
+
+
+def test_wait_with_two_reasons(closing):
+    """The member closes its client port each time that it announces a reason."""
+    cluster = closing(harness.Cluster()).start()
+    leader, emptied = cluster.leader(), cluster.followers()[0]
+    keys = fill(emptied, 3)
+    emptied.kill()
+    shutil.rmtree(emptied.data_dir)
+    emptied.state = "existing"
+    wait_for_log(emptied.start(), '"situation":"behind"')
+    leader.kill()
+    wait_for_log(emptied, LOST_QUORUM)
+    leader.start()
+    assert_recovered(cluster.members, keys)
+
+
+@pytest.mark.parametrize("place_of_leader", [0, 1, 2], ids=["leader first", "leader second", "leader last"])
+@pytest.mark.long_except("leader last")
+def test_second_restore_one_member_at_a_time(closing, start, tmp_path, place_of_leader):
+    """The running leader began with the same backup, so its lineage does not keep it from the restored members."""
+    source, backup = start(), tmp_path / "backup"
+    keys = fill(source, 3)
+    releases.save(source, backup)
+    cluster = closing(harness.Cluster())
+    for member in cluster.members:
+        restore(member, backup)
+    fill(cluster.start().leader(), 3, "later")
+    order = cluster.followers()
+    order.insert(place_of_leader, cluster.leader())
+    for member in order:
+        restore(member, backup)
+        member.start()
+        if member is not order[-1]:
+            wait_for_log(member, KEEPS_FILES)
+            # The leader sends some heartbeats meanwhile.
+            time.sleep(0.3)
+    assert_recovered(cluster.members, keys, only="")
+    assert not any("may lack entries" in member.log() for member in cluster.members)
+
+
+@pytest.mark.parametrize("program", ["ours", "etcd"])
+def test_new_process_before_the_old_one_ends(closing, start, reference, program):
+    """As with two containers, the ports do not collide."""
+    old = start(binary=reference if program == "etcd" else harness.OURS)
+    new = closing(harness.Member(old.name, peer=old.peer))
+    new.data_dir = old.data_dir
+    new.start([f"--listen-peer-urls=http://127.0.0.1:{harness.free_port()}"])
+    assert old.data_dir in last_entry(new, '"situation":"locked"')["reason"]
+    assert "situation locked" in harness.run([harness.OURS, "diagnose", "--endpoints", new.client]).stdout
+    keys = fill(old, 3)
+    old.terminate()
+    assert_recovered([new], keys)
+
+
+def test_flock_of_a_script(start):
+    member = start()
+    keys = fill(member, 3)
+    harness.run(["flock", "--nonblock", member.data_dir, "true"], check=True)
+    member.terminate()
+    member.wrapper = ["flock", "--nonblock", "--no-fork", member.data_dir]
+    assert_recovered([member.start()], keys)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("place", ["old segment", "end"])
+def test_corrupted_wal_beside_an_older_database(closing, place):
+    cluster = closing(harness.Cluster(flags=["--snapshot-count=10"])).start()
+    member = cluster.followers()[0]
+    keys = fill(member, 3)
+    member.terminate()
+    (database,) = paths(member, "database")
+    older = database.read_bytes()
+    with Client(member.start().wait_ready().client) as client:
+        while place == "old segment" and len(paths(member, "log")) < 2:
+            client.put("large", "x" * 1_000_000)
+    keys |= fill(member, 30, "later")
+    member.terminate()
+    database.write_bytes(older)
+    if place == "end":
+        overwrite_log_end(member, b"\xff" * 64)
+    else:
+        with open(paths(member, "log")[0], "r+b") as segment:
+            segment.seek(500_000)
+            segment.write(b"y")
+    wait_for_log(member.start(), REPAIRED)
+    assert_recovered(cluster.members, keys)
+
+
+class PeerProxy(socketserver.ThreadingTCPServer):
+    """A TCP proxy that records the first bytes of each connection, and whether its target has accepted it."""
+
+    daemon_threads = True
+
+    def __init__(self, url, target):
+        super().__init__(harness.address_of(url), None)
+        self.target, self.connections = harness.address_of(target), []
+        threading.Thread(target=self.serve_forever, args=[0.05]).start()
+
+    def finish_request(self, client, _):
+        with socket.socket() as target, contextlib.suppress(OSError):
+            is_accepted = target.connect_ex(self.target) == 0
+            self.connections.append((client.recv(100, socket.MSG_PEEK), is_accepted))
+            while is_accepted:
+                for source in select.select([client, target], [], [])[0]:
+                    if not (data := source.recv(1 << 16)):
+                        return
+                    (target if source is client else client).sendall(data)
+
+    def close(self):
+        self.shutdown()
+        self.server_close()
+
+
+def test_peer_port_behind_a_proxy(closing):
+    """A new member, and one that rebuilds its database, ask at their own URL whether they are copies."""
+    cluster = closing(harness.Cluster(1)).start()
+    keys = fill(cluster.members[0], 3)
+    added, port = cluster.add("added", start=False), f"http://127.0.0.1:{harness.free_port()}"
+    added.flags.append(f"--listen-peer-urls={port}")
+    proxy = closing(PeerProxy(added.peer, port))
+    added.start()
+    assert_recovered(cluster.members, keys)
+    added.kill()
+    destroy_database(added)
+    added.start()
+    assert_recovered(cluster.members, keys)
+    own = f"GET /members/state/{added.id()} ".encode()
+    assert {is_accepted for head, is_accepted in proxy.connections if head.startswith(own)} == {True}
+
+    copy = closing(harness.Member(added.name, peer=added.peer))
+    copy.initial_cluster, copy.state = added.initial_cluster, added.state
+    assert copy.start([f"--listen-peer-urls=http://127.0.0.1:{harness.free_port()}"]).wait_exit() == 1
+    assert '"situation":"copy"' in copy.log()
