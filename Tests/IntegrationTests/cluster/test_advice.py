@@ -11,6 +11,7 @@ import struct
 import pytest
 
 import harness
+from recovery import assert_recovered
 from v3_client import Client
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd gives no advice")
@@ -19,10 +20,14 @@ V2_KEYS, V3_KEYS = 20, 100
 BILLION = 10**9
 
 
+def keys(count, first=0):
+    return {f"key{number}": f"value-{number}-" + "v" * 300 for number in range(first, first + count)}
+
+
 def fill(member, first=0, count=V3_KEYS):
     with Client(member.client) as client:
-        for number in range(first, first + count):
-            client.put(f"key{number}", f"value-{number}-" + "v" * 300)
+        for key, value in keys(count, first).items():
+            client.put(key, value)
 
 
 def fill_both(member):
@@ -112,6 +117,7 @@ def test_damaged_log(start, tmp_path, text, truncates, flags, v2_keys):
     assert "only member" in advice and "Replace this member" not in advice and "loses any later ones" in advice
     tools_agree(member, advice)
     assert counts(follow(advice, member, tmp_path)) == (v2_keys, V3_KEYS, BILLION + 1 + V3_KEYS)
+    assert_recovered([member], keys(V3_KEYS))
 
 
 def test_damaged_log_ahead_of_the_database(start, tmp_path):
@@ -128,6 +134,7 @@ def test_damaged_log_ahead_of_the_database(start, tmp_path):
     assert "of which the WAL shows 5" in advice
     tools_agree(member, advice, "--wal-dir", str(log))
     assert counts(follow(advice, member, tmp_path)) == (V2_KEYS, 95, BILLION + 96)
+    assert_recovered([member], keys(95))
 
 
 def test_intact_log_beside_a_current_database(start, closing):
@@ -140,6 +147,7 @@ def test_intact_log_beside_a_current_database(start, closing):
                  new.data_dir, "--name", new.name, "--initial-cluster", new.initial_cluster,
                  "--initial-advertise-peer-urls", new.peer], check=True)
     assert counts(new.start().wait_ready()) == (V2_KEYS, V3_KEYS, 1 + V3_KEYS)
+    assert_recovered([new], keys(V3_KEYS))
 
 
 def test_lost_log(start, tmp_path):
@@ -149,6 +157,7 @@ def test_lost_log(start, tmp_path):
     shutil.rmtree(f"{member.data_dir}/member/wal")
     assert "mount it" in refusal(member)
     assert counts(follow(checked(member)["next"], member, tmp_path)) == (V2_KEYS, V3_KEYS, BILLION + 1 + V3_KEYS)
+    assert_recovered([member], keys(V3_KEYS))
 
 
 def overwrite_head(member):
@@ -186,8 +195,11 @@ def test_damaged_database(start, tmp_path, damage, flags):
     tools_agree(member, advice)
     member.flags = ["--auto-repair=false"]
     assert counts(follow(advice, member, tmp_path)) == expected
+    assert_recovered([member], keys(V3_KEYS))
+    expected = (*expected[:2], counts(member)[2])
     kill_after_commit(member)
     assert counts(member.start().wait_ready()) == expected
+    assert_recovered([member], keys(V3_KEYS))
 
 
 def test_damaged_database_of_a_restored_cluster(start, tmp_path):
@@ -218,6 +230,7 @@ def test_damaged_database_of_a_restored_cluster(start, tmp_path):
     tools_agree(member, advice)
     # Nothing proves that the backup is of this history, so the revision must not be used again.
     assert counts(follow(advice, member, tmp_path, backup)) == (*expected[:2], 2 * BILLION + expected[2])
+    assert_recovered([member], keys(V3_KEYS + 10))
 
 
 def test_members_of_a_cluster(closing, tmp_path):
@@ -229,6 +242,7 @@ def test_members_of_a_cluster(closing, tmp_path):
     member.terminate()
     overwrite_head(member)
     assert counts(follow(refusal(member), member, tmp_path)) == expected
+    assert_recovered(cluster.members, keys(V3_KEYS))
     kill_after_commit(member)
     for other in cluster.alive():
         other.kill()
@@ -237,3 +251,4 @@ def test_members_of_a_cluster(closing, tmp_path):
     advice = checked(member)["alternative"]
     assert "no member has intact files" in advice and "snapshot restore" in advice
     assert counts(follow(advice, member, tmp_path))[:2] == expected[:2]
+    assert_recovered([member], keys(V3_KEYS))

@@ -6,6 +6,7 @@ import pathlib
 import pytest
 
 import harness
+from recovery import assert_recovered
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does otherwise")
@@ -33,10 +34,9 @@ def lead(cluster, member):
     harness.eventually(moved, 30, f"{member.name} as leader")
 
 
-def expect_writes(member):
-    harness.eventually(lambda: not alarms(member), 60, "the end of the alarm")
-    with Client(member.client) as client:
-        client.put("key")
+def expect_end_of_alarm(members):
+    harness.eventually(lambda: not any(map(alarms, members)), 60, "the end of the alarm")
+    assert_recovered(members, {"filler": "x" * 1_000_000})
 
 
 def test_no_space_ends_after_a_restore(start, closing, tmp_path):
@@ -50,7 +50,7 @@ def test_no_space_ends_after_a_restore(start, closing, tmp_path):
                  "--initial-advertise-peer-urls", restored.peer], check=True)
     restored.start()
     assert alarms(restored) == [full.id()]
-    expect_writes(restored)
+    expect_end_of_alarm([restored])
 
 
 def test_no_space_ends_after_the_removal_of_its_member(closing):
@@ -61,7 +61,7 @@ def test_no_space_ends_after_the_removal_of_its_member(closing):
     fill(small)
     lead(cluster, other)
     assert cluster.remove(small).status == 204
-    expect_writes(other)
+    expect_end_of_alarm(cluster.members[1:])
 
 
 def test_majority_names_a_damaged_leader(closing):
@@ -80,7 +80,7 @@ def test_majority_names_a_damaged_leader(closing):
     # The check at a start spares a member that agrees with the majority.
     healthy[0].terminate()
     healthy[0].start(extra=["--feature-gates=InitialCorruptCheck=true"])
-    harness.eventually(lambda: "other members differ from the majority" in healthy[0].log(), 30,
+    harness.eventually(lambda: "other members differ from the majority" in healthy[0].current_log(), 30,
                        "the check at the start")
 
     lead(cluster, damaged)

@@ -7,6 +7,7 @@ import re
 import pytest
 
 import harness
+from recovery import assert_recovered
 from v3_cases import op_put
 from v3_client import Answer, Client, done
 
@@ -133,6 +134,7 @@ def test_lost_snapshot_file_is_saved_again(start):
     harness.eventually(lambda: member.put("/key", "value").status == 200 and list(folder.glob("*.snap")),
                        60, "a new file")
     await_scrub(member)
+    assert_recovered([member], {})
 
 
 def test_damaged_backup_with_a_right_digest(start, closing, tmp_path):
@@ -153,8 +155,7 @@ def test_damaged_backup_with_a_right_digest(start, closing, tmp_path):
         assert result.returncode == 1 and "wrong checksum" in result.stderr
     assert "--skip-checksums" in result.stderr
     assert tool("snapshot", *restore, "--skip-checksums").returncode == 0
-    with Client(new.start().wait_ready().client) as client:
-        assert client.value("account") == b"balance=9000"
+    assert_recovered([new.start()], {"account": "balance=9000"})
 
 
 def test_etcd_runs_on_the_directory_and_back(start, reference):
@@ -170,6 +171,7 @@ def test_etcd_runs_on_the_directory_and_back(start, reference):
         member.start(extra=ours if binary == harness.OURS else []).wait_ready()
         with Client(member.client) as client:
             assert client.hash_kv().hash == expected
+            assert_recovered([member], {"account": "balance=1000"})
             fill(member, f"turn{turn}")
             done(client.call("Compact", revision=client.put("turn").header.revision, physical=True))
             client.put("turn")
@@ -178,4 +180,4 @@ def test_etcd_runs_on_the_directory_and_back(start, reference):
     member.terminate()
     # The page that etcd has written is covered now.
     damage(database(member))
-    assert member.start(["--auto-repair=false"]).wait_exit() == 1 and "wrong checksum" in member.log()
+    assert member.start(["--auto-repair=false"]).wait_exit() == 1 and "wrong checksum" in member.current_log()

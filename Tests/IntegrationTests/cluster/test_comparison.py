@@ -14,7 +14,8 @@ import pytest
 import harness
 import rawhttp
 import releases
-from damage import restore
+from damage import restore, wait_for_log
+from recovery import assert_recovered
 from v3_client import Client
 
 CHANCE = random.Random(harness.SEED)
@@ -28,19 +29,11 @@ FINDINGS = ("inconsistency", "damage", "repair")
 OFTEN = ["--compare-interval=200ms"]
 
 
-def expect_log(member, text, count=1):
-    harness.eventually(lambda: member.log().count(text) >= count, 60, f"{member.name}: {text}", 0.2)
-
-
 def call(member, method, **fields):
     """The first successful response, since the leader may change at any time."""
     with Client(member.client) as client:
         return harness.eventually(
             lambda: (answer := client.call(method, **fields)).ok and answer, 60, method)
-
-
-def balance(member):
-    return call(member, "Range", key="account").kvs[0].value
 
 
 def test_restored_member_waits_until_its_old_cluster_is_restored(closing, tmp_path):
@@ -53,24 +46,24 @@ def test_restored_member_waits_until_its_old_cluster_is_restored(closing, tmp_pa
     for member in others:
         member.terminate()
     restore(first, tmp_path / "backup")
-    expect_log(first.start(), "waiting for a quorum of the members")
+    wait_for_log(first.start(), "waiting for a quorum of the members")
     first.pause()
     for member in others:
         member.start()
-    assert [balance(member.wait_ready()) for member in others] == [b"2000"] * 2
+    assert_recovered(others, {"account": "2000"}, down=[first])
     first.resume()
-    expect_log(first, OLD_CLUSTER)
+    wait_for_log(first, OLD_CLUSTER)
     assert first.log().count("ready to serve client requests") == 1
 
     for member in others:
         member.kill()
-    agreed = first.log().count(AGREES)
+    agreed = first.current_log().count(AGREES)
     # The last one finds a cluster that serves already.
     for member in others:
         restore(member, tmp_path / "backup")
         member.start().wait_ready()
-    assert [balance(member.wait_ready()) for member in cluster.members] == [b"1000"] * 3
-    expect_log(first, AGREES, agreed + 1)
+    assert_recovered(cluster.members, {"account": "1000"})
+    wait_for_log(first, AGREES, agreed + 1)
 
 
 @pytest.mark.long
@@ -83,8 +76,9 @@ def test_v2_value_that_a_snapshot_changes_is_no_difference(closing):
     for number in range(12):
         call(member, "Put", key=f"k{number}")
     member.terminate()
-    member.start().wait_ready()
-    expect_log(member, AGREES, member.log().count(AGREES) + 2)
+    member.start()
+    assert_recovered(cluster.members, {f"k{number}": "" for number in range(12)})
+    wait_for_log(member, AGREES, member.current_log().count(AGREES) + 2)
     assert not [each.name for each in cluster.members if "inconsistency" in each.log()]
 
 
@@ -139,7 +133,7 @@ def test_no_false_alarm(closing, etcd):
             compared(member)
 
     def compared(member):
-        expect_log(member, AGREES, member.log().count(AGREES) + 2)
+        wait_for_log(member, AGREES, member.current_log().count(AGREES) + 2)
 
     def shrink(member):
         for number in range(24):
@@ -174,6 +168,7 @@ def test_no_false_alarm(closing, etcd):
             compared(steady)
             if time.monotonic() > end:
                 break
+    assert_recovered(cluster.alive(), {})
     assert not call(steady, "Alarm").alarms
     assert steady.id() == identity
     for path in logs:

@@ -5,6 +5,8 @@ import shutil
 import pytest
 
 import harness
+from damage import FilledCluster, fill
+from recovery import assert_recovered
 from test_join import isolated
 from v3_reference import ETCD35, HAVE35, WHY35
 
@@ -15,7 +17,7 @@ WAITS = "the cluster expects this member at another address"
 
 @pytest.fixture
 def three():
-    with harness.Cluster(3) as cluster:
+    with FilledCluster(3) as cluster:
         yield cluster
 
 
@@ -31,6 +33,12 @@ def copy_of(closing):
             member.resume()
         return copy
     return make
+
+
+def assert_moved(cluster, original, copy):
+    """The running copy serves in the place of its original, whose peer URL the cluster still lists."""
+    copy.peer = original.peer
+    assert_recovered([*cluster.alive(), copy], cluster.keys)
 
 
 def rejected(copy):
@@ -52,6 +60,7 @@ def test_while_the_original_runs(three, copy_of, closing):
     assert "joining a running cluster" not in empty.log()
     assert leader.put("/after", "1").status == 201
     assert leader.members() == before and len(three.alive()) == 3
+    assert_recovered(three.members, three.keys)
 
 
 @pytest.mark.skipif(not HAVE35, reason=WHY35)
@@ -64,11 +73,16 @@ def test_copy_of_etcd(copy_of):
 
 def test_forced_copy(three, copy_of):
     """A copy that becomes a cluster of its own does not contact the peers of its original."""
-    copy = copy_of(three.followers()[0], "staging", "--force-new-cluster")
+    original = three.followers()[0]
+    assert_recovered(three.members, three.keys)
+    copy = copy_of(original, "staging", "--force-new-cluster")
     copy.start().wait_ready()
     copy.kill()
     copy.flags = []
-    copy.start().wait_ready()
+    copy.start()
+    # The copy stays listed with the peer URL of its original.
+    copy.peer = original.peer
+    assert_recovered([copy], three.keys)
     assert "added remote peer" not in copy.log()
 
 
@@ -82,6 +96,7 @@ def test_while_the_original_is_down(three, copy_of):
     assert leader.members() == before
     original.start().wait_ready()
     assert copy.wait_exit() == 1 and leader.members() == before
+    assert_recovered(three.members, three.keys)
 
     original.kill()
     moved = copy_of(original, "moved").start()
@@ -89,9 +104,9 @@ def test_while_the_original_is_down(three, copy_of):
     assert f"etcdctl member update {number} --peer-urls={moved.peer}" in moved.log()
     assert leader.request("PUT", f"/v2/members/{number}",
                           json_body={"peerURLs": [moved.peer]}).status == 204
-    moved.wait_ready()
+    assert_recovered([*three.alive(), moved], three.keys)
     # The old machine returns, with a log that does not know of the move.
-    assert original.start().wait_exit() == 1 and f"running at {moved.peer}" in original.log()
+    assert original.start().wait_exit() == 1 and f"running at {moved.peer}" in original.current_log()
 
 
 def test_original_behind_a_firewall(three, copy_of):
@@ -117,6 +132,7 @@ def test_new_addresses(three, copy_of, keeps):
     moved = (copy_of(original, original.name) if keeps == "name" else
              copy_of(original, "renamed", "--initial-advertise-peer-urls", original.peer))
     assert moved.start().wait_ready().put("/moved", "1").status == 201
+    assert_moved(three, original, moved)
 
 
 @pytest.mark.parametrize("place", ["the same", "another"])
@@ -129,7 +145,7 @@ def test_removed_and_added_again(three, copy_of, place):
     assert harness.settled(lambda: leader.add_member(old.peer)).status == 201
     process = old if place == "the same" else copy_of(old, "other")
     assert process.start().wait_exit(10) == 3
-    assert "the member has been permanently removed from the cluster" in process.log()
+    assert "the member has been permanently removed from the cluster" in process.current_log()
     assert "member update" not in process.log()
 
 
@@ -145,8 +161,7 @@ def test_behind_nat(three, count):
         for member in members:
             member.start(["--initial-advertise-peer-urls", "http://localhost:2380",
                           "--listen-peer-urls", member.peer.replace("127.0.0.1", "0.0.0.0")])
-        for member in members:
-            member.wait_ready()
+        assert_recovered(three.members, three.keys)
     finally:
         for command in undo:
             harness.run(command)
@@ -155,11 +170,14 @@ def test_behind_nat(three, count):
 def test_only_voter_moves(closing, copy_of):
     """No other member could serve `member update`. A copy still gives way to its original."""
     original = closing(harness.Member("voter")).start().wait_ready()
-    learner = f"http://127.0.0.1:{harness.free_port()}"
-    assert original.gateway("cluster/member/add", peerURLs=[learner], isLearner=True).status == 200
+    keys, learner = fill(original, 2), closing(harness.Member("learner"))
+    assert original.gateway("cluster/member/add", peerURLs=[learner.peer], isLearner=True).status == 200
     rejected(copy_of(original, original.name))
     original.kill()
-    assert copy_of(original, original.name).start().wait_ready().put("/moved", "1").status == 201
+    moved = copy_of(original, original.name).start().wait_ready()
+    assert moved.put("/moved", "1").status == 201
+    moved.peer = original.peer
+    assert_recovered([moved], keys, down=[learner], learners=[learner])
 
 
 def test_address_that_does_not_lead_back(three, copy_of):
@@ -169,7 +187,7 @@ def test_address_that_does_not_lead_back(three, copy_of):
     original.kill()
     copy = copy_of(original, original.name, "--initial-advertise-peer-urls", original.peer,
                    "--advertise-client-urls", original.client)
-    copy.start().wait_ready()
+    assert_moved(three, original, copy.start())
     # Without peers, so that it cannot fail for the entries that the copy has acknowledged.
     for member in three.alive():
         member.pause()

@@ -10,6 +10,7 @@ import pytest
 
 import examples
 import harness
+from recovery import assert_recovered
 from v3_client import Client
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd starts on most of them")
@@ -18,10 +19,14 @@ PUTS = 120
 DATABASE = "member/snap/db"
 
 
+def written(count):
+    return {f"key{number}": "v" * 300 for number in range(count)}
+
+
 def fill(member, count):
     with Client(member.client) as client:
-        for number in range(count):
-            client.put(f"key{number}", "v" * 300)
+        for key, value in written(count).items():
+            client.put(key, value)
 
 
 @pytest.fixture(scope="module")
@@ -130,8 +135,7 @@ def test_next_step(directory, closing, fault, keys):
     harness.run([harness.OURS, "snapshot", "restore", "--skip-hash-check", str(directory.database),
                  "--data-dir", member.data_dir, "--name", member.name, "--initial-cluster",
                  member.initial_cluster, "--initial-advertise-peer-urls", member.peer], check=True)
-    with Client(member.start().wait_ready().client) as client:
-        assert client.prefix("key").count == keys
+    assert_recovered([member.start()], written(keys), only="")
 
 
 def test_manual(directory):
@@ -145,8 +149,7 @@ def test_no_snap_directory(directory):
     """The log is complete, so the member rebuilds what it has lost."""
     shutil.rmtree(directory.database.parent)
     assert "next: Start the member" in directory.tool("check").stdout
-    with Client(directory.member.start().wait_ready().client) as client:
-        assert client.prefix("key").count == PUTS
+    assert_recovered([directory.member.start()], written(PUTS), only="")
 
 
 def test_power_failure(directory):
@@ -156,8 +159,6 @@ def test_power_failure(directory):
     torn = directory.segment.read_bytes()
     checked = directory.tool("check")
     assert checked.returncode == 0 and "the last write is incomplete" in checked.stdout
-    with Client(directory.member.start().wait_ready().client) as client:
-        assert client.prefix("key").count == PUTS
-        client.put("after", "1")
+    assert_recovered([directory.member.start()], written(PUTS), only="")
     assert "removed an incomplete write" in directory.member.log()
     assert pathlib.Path(f"{directory.segment}.broken").read_bytes() == torn

@@ -10,6 +10,7 @@ from discovering import (NameServer, Proxy, Seeker, dialect, ended, form, new_to
                          service_records, v2_token, wait_for_line)
 from harness import OURS, REFERENCE, free_port, run
 from notify_socket import NotifySocket
+from recovery import assert_recovered
 from tls_certs import Authority
 from tls_member import SecureMember, authority_flags
 from v3_reference import ETCD35, HAVE35
@@ -134,7 +135,7 @@ def test_a_member_with_data_does_not_ask_again(start, seekers, program):
     form([member])
     member.kill()
     service.kill()
-    member.start().wait_ready()
+    assert_recovered([member.start()], {})
     assert member.value("/formed") == "yes"
     assert "discovery token is ignored since cluster already initialized" in member.log() \
         or "already initialized" in member.log()
@@ -154,7 +155,7 @@ def test_a_service_that_is_away_is_waited_for(closing, seekers):
     if not member.alive():
         assert "size key not found" in member.log()
         member.start()
-    member.wait_ready()
+    assert_recovered([member], {})
 
 
 def test_systemd_is_asked_for_patience_while_others_are_waited_for(start, seekers, tmp_path):
@@ -342,7 +343,7 @@ def test_three_members_find_each_other_by_dns(names, seekers, mix, suffix):
     members = seekers(3, named_flags(*more), mix)
     service = f"etcd-server-{suffix}" if suffix else "etcd-server"
     names(service_records(members, service=service), members)
-    form(members)
+    form(members, by_dns=True)
 
 
 @programs
@@ -354,7 +355,7 @@ def test_three_members_find_each_other_by_dns_with_tls(names, seekers, authority
     for member in members:
         member.peer = f"https://127.0.0.1:{free_port()}"
     names(service_records(members, service="etcd-server-ssl"), members)
-    form(members)
+    form(members, by_dns=True)
 
 
 @dns_programs

@@ -6,6 +6,7 @@ import pytest
 import examples
 import harness
 import v3_reference
+from recovery import assert_recovered
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the reference has one release")
@@ -61,8 +62,7 @@ def test_two_steps_and_back():
         wait_for(cluster.members, "3.7", "etcdcluster", "storage")
         for member in cluster.members:
             assert member.value("/kept", "?quorum=true") == "v2"
-            with Client(member.client) as client:
-                assert client.value("kept") == b"3.5"
+        assert_recovered(cluster.members, {"kept": "3.5"})
 
 
 @pytest.mark.parametrize("release, error", [
@@ -74,4 +74,4 @@ def test_older_release(release, error, start):
     wait_for([member], "3.7", "etcdcluster", "storage")
     assert run_as(member, release).wait_exit() == 1
     assert error in member.log_tail()
-    run_as(member, None).wait_ready()
+    assert_recovered([run_as(member, None)], {})

@@ -7,6 +7,7 @@ import pathlib
 import pytest
 
 import harness
+from recovery import assert_recovered
 from releases import OURS, Release, agree
 from v3_client import Client, done
 
@@ -36,11 +37,11 @@ def lag_behind(cluster, member, leader):
     member.terminate()
     fill(leader)
     member.start().wait_ready()
-    assert "applied snapshot" in member.log()
+    assert "applied snapshot" in member.current_log()
 
 
 def check(cluster, member):
-    assert {each["name"] for each in member.members()} == {each.name for each in cluster.members}
+    assert_recovered(cluster.members, {"k": "59"})
     fill(member)
     agree(cluster.members)
     harness.eventually(lambda: member.put("/x", "1").status in (200, 201), 60, "writable v2 keys")
@@ -94,7 +95,7 @@ def test_crash_after_an_empty_snapshot(is_installed):
         member.terminate()
         previous = (snap / "db").read_bytes()
         fill(leader)
-        assert "applied snapshot" in member.start().wait_ready().log()
+        assert "applied snapshot" in member.start().wait_ready().current_log()
         member.kill()
         newest = max(snap.glob("*.snap"))
         if not is_installed:
@@ -108,7 +109,9 @@ def test_crash_after_an_empty_snapshot(is_installed):
         checked = harness.run([harness.OURS, "check", "--data-dir", member.data_dir])
         assert checked.returncode == 0, checked.stdout
         for _ in range(2):
-            fill(member.start().wait_ready())
+            member.start()
+            assert_recovered(cluster.members, {"k": "59"})
+            fill(member)
             agree(cluster.members)
             member.kill()
 

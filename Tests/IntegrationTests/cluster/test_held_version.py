@@ -11,6 +11,7 @@ import examples
 import harness
 import releases
 import v3_content
+from recovery import assert_recovered
 from releases import ETCD33, GO, OURS, RAISED
 from v3_client import Client, done, prefix_end
 
@@ -117,6 +118,7 @@ def test_there_and_back(release, size, closing):
         if number % 3 == 1:
             victim.kill()
             victim.start().wait_ready()
+    assert_recovered(members, expected, only="kept/")
     for member in members:
         assert_held(member, release)
     with Client(members[0].client) as client:
@@ -133,9 +135,9 @@ def test_there_and_back(release, size, closing):
     for member in members[1:]:
         swap(member, release)
     write("after", members[-1])
+    assert_recovered(members, expected, only="kept/")
     for member in members:
         assert_held(member, release)
-        assert values(member, "kept/") == expected
         assert values(member, "k/") == others
         with Client(member.client) as client:
             assert done(client.call("LeaseTimeToLive", ID=leased, keys=True)).keys == [b"leased"]
@@ -143,7 +145,8 @@ def test_there_and_back(release, size, closing):
             nodes = member.get("/kept", "?quorum=true").json()["node"]["nodes"]
             assert {node["value"] for node in nodes} == {key.split("/")[1] for key in expected}
     releases.agree(members)
-    assert values(swap(members[0], PROGRAM), "kept/") == expected
+    swap(members[0], PROGRAM)
+    assert_recovered(members, expected, only="kept/")
     if has_v2:
         assert members[0].value("/kept/after", "?quorum=true") == "after"
 
@@ -205,12 +208,12 @@ def test_new_member(release, closing):
     late = closing(harness.Member("late"))
     late.start(command=late.standard_flags()[:-4] + ["--join", first.client]).wait_ready()
     assert_held(late, release)
-    with Client(late.client) as client:
-        harness.eventually(lambda: not client.status().isLearner, 40, "a voter")
+    assert_recovered([late, first], {})
     first.kill()
     late.terminate()
     harness.run([harness.OURS, "recover", "--data-dir", late.data_dir], check=True)
     assert_held(late.start().wait_ready(), release)
+    assert_recovered([late], {})
     assert swap(late, release).value("/kept", "?quorum=true") == "1"
 
 
@@ -227,7 +230,8 @@ def test_restored_snapshot(release, closing, tmp_path):
     member.start().wait_ready()
     harness.eventually(lambda: versions(member).get("storage") in (None, "3.6.0"), 30, "a schema")
     assert_held(member, release)
-    assert values(swap(member, release), "kept") == {"kept": "1"}
+    assert_recovered([member], {"kept": "1"}, only="")
+    assert_recovered([swap(member, release)], {"kept": "1"}, only="")
 
 
 @of(ETCD34, ETCD35, PROGRAM)
@@ -245,6 +249,7 @@ def test_member_that_never_started(release, closing):
     # The files of 3.4 could be those of 3.3.
     reaches(members, "3.3" if release is ETCD34 else release.version)
     swap(members[0].wait_ready(), release)
+    assert_recovered(members, {})
 
 
 def lone_pair(programs, closing):
@@ -265,10 +270,11 @@ def passes_snapshots(member):
 @of(ETCD33, ETCD34, ETCD35, ETCD36, ETCD37)
 def test_beside_etcd_at_version_3_0(release, closing):
     """Our member starts from a snapshot that does not show the release, and publishes its name."""
-    theirs, ours, _ = lone_pair([release, release], closing)
+    theirs, ours, absent = lone_pair([release, release], closing)
     passes_snapshots(theirs)
     swap(ours, PROGRAM)
     passes_snapshots(ours)
+    assert_recovered([ours, theirs], {"k": "24"}, down=[absent])
     releases.agree([ours, theirs])
 
 
@@ -284,7 +290,7 @@ def test_late_member_of_any_release(release, closing):
     run(release, late).wait_ready()
     if late.has_v2:
         assert late.value("/kept", "?quorum=true") == "1"
-    assert {each["name"] for each in late.members()} == {first.name, second.name, late.name}
+    assert_recovered([late, first, second], {"k": "24"})
 
 
 @of(ETCD33)
@@ -345,7 +351,7 @@ def test_replace(release, swapped, closing):
     harness.eventually(lambda: not os.path.exists(f"{late.data_dir}/member/admission"), 40,
                        "the end of the replacement")
     first, second = cluster.alive()
-    assert sorted(m["name"] for m in late.members()) == [first.name, second.name, "late"]
+    assert_recovered([first, second, late], {})
     first.kill()
     cluster.write_anywhere("/after", "1")
 

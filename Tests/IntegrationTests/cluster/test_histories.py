@@ -10,8 +10,9 @@ import examples
 import harness
 import rawhttp
 import releases
-from damage import (KEEPS_FILES, LOST_QUORUM, SECONDS, expect_keys, fill, has_moved_files, last_entry, put, read,
-                    restore, roll_back, save, wait_for_log)
+from damage import (KEEPS_FILES, LOST_QUORUM, SECONDS, fill, has_moved_files, last_entry, put, read, restore,
+                    roll_back, save, wait_for_log)
+from recovery import assert_recovered
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd knows no histories")
 
@@ -41,6 +42,12 @@ def diagnosis(*flags):
 
 def program_header(member):
     return rawhttp.request(harness.address_of(member.peer), "GET", "/version").header("X-Etcd-Swift")
+
+
+def catch_up(members, keys):
+    """Waits until the members have applied the writes. Unlike assert_recovered, it adds none."""
+    for member in members:
+        assert harness.eventually(lambda: read(member, "key"), SECONDS, "a read") == keys
 
 
 @pytest.fixture
@@ -83,12 +90,12 @@ def test_boot_without_volumes(closing, reference, first_program):
     assert "infra0 has 60 keys" in diagnosis("--endpoints", second.client)
     assert "this member has 60 keys" in diagnosis("--data-dir", first.data_dir)
     roll_back(second)
-    expect_keys([second.start(), first], keys)
-    harness.eventually(lambda: third.log().count("restarting the process"), SECONDS, "the end of its service")
+    assert_recovered([second.start(), first], keys, only="key", down=[third])
+    wait_for_log(third, "restarting the process")
     wait_for_log(third, KEEPS_FILES, 2)
     assert "this member has 0 keys" in conflict(third)
     roll_back(third)
-    expect_keys([third.start()], keys)
+    assert_recovered([third.start(), first, second], keys, only="key")
 
 
 @pytest.mark.long
@@ -113,7 +120,7 @@ def test_boot_without_volumes_beside_etcd(closing, reference, restarts):
         roll_back(member)
     for member in others:
         member.start()
-    expect_keys(cluster.members, keys)
+    assert_recovered(cluster.members, keys, only="key")
 
 
 @pytest.mark.long
@@ -124,7 +131,7 @@ def test_empty_cluster_of_etcd_has_overtaken(closing, reference, was_replaced):
     cluster = closing(harness.Cluster(binaries=[reference] * 3)).start()
     first, *others = cluster.members
     keys = fill(first, 20)
-    expect_keys(cluster.members, keys)
+    catch_up(cluster.members, keys)
     for member in cluster.members:
         unmount(member)
     # The leader knows what the member has acknowledged only if it has run there.
@@ -140,13 +147,13 @@ def test_empty_cluster_of_etcd_has_overtaken(closing, reference, was_replaced):
     first.binary, first.flags = harness.OURS, ["--compare-interval=300ms"]
     first.start()
     reports = (KEEPS_FILES, '"situation":"behind"', "this member differs from the majority")
-    harness.eventually(lambda: any(text in first.log() for text in reports), SECONDS, "a report")
+    harness.eventually(lambda: any(text in first.current_log() for text in reports), SECONDS, "a report")
     assert not has_moved_files(first)
     for member in others:
         roll_back(member)
     for member in others:
         member.start()
-    expect_keys(others, keys)
+    assert_recovered(others, keys, only="key", down=[first])
 
 
 @pytest.mark.long
@@ -172,7 +179,7 @@ def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, p
     leader = cluster.leader()
     leader.kill()
     leader.start().wait_ready()
-    expect_keys([first.start(settings)], keys)
+    assert_recovered([first.start(settings), *others], keys, only="key")
 
 
 @pytest.mark.long
@@ -194,7 +201,7 @@ def test_swap_after_a_restore_on_one_member_of_etcd(closing, start, reference, t
         member.binary, member.flags = harness.OURS, ["--compare-interval=300ms"]
         member.start().wait_ready()
     text = "this member differs from the majority"
-    wait_for_log(restored, text, restored.log().count(text) + 3)
+    wait_for_log(restored, text, restored.current_log().count(text) + 3)
     assert read(restored, "key") == keys and not has_moved_files(restored)
 
 
@@ -213,10 +220,11 @@ def test_restore_on_one_member(closing, backup):
     for member in cluster.members:
         member.kill()
     examples.run_on_files("keep-own-data", restored)
-    expect_keys([restored.start()], backup[1])
+    assert_recovered([restored.start()], backup[1], only="key")
     for member in empty:
         examples.run_on_files("keep-data-of-peers", member)
-        expect_keys([member.start()], backup[1])
+        member.start()
+        assert_recovered(cluster.alive(), backup[1], only="key")
 
 
 def test_different_restores(closing, backup):
@@ -228,14 +236,15 @@ def test_different_restores(closing, backup):
     restore(other, backup[0])
     for member in cluster.members:
         member.start()
-    expect_keys(raised, backup[1])
+    catch_up(raised, backup[1])
     told = conflict(other)
     assert "100 keys at revision 101" in told and "keys at revision 1000000101" in told
+    assert_recovered(raised, backup[1], only="key", down=[other])
 
     # The operator keeps the data of the others.
     other.terminate()
     examples.run_on_files("keep-data-of-peers", other)
-    expect_keys([other.start()], backup[1])
+    assert_recovered([other.start(), *raised], backup[1], only="key")
 
 
 @pytest.mark.long
@@ -247,7 +256,7 @@ def test_each_from_its_own_snapshot(closing, tmp_path, writes_between):
     for member in cluster.members:
         if writes_between:
             assert put(member, member.name, "1")
-        expect_keys([member], keys)
+        catch_up([member], keys)
         releases.save(member, tmp_path / member.name)
     for member in cluster.members:
         unmount(member)
@@ -258,7 +267,7 @@ def test_each_from_its_own_snapshot(closing, tmp_path, writes_between):
         for member in cluster.members:
             conflict(member)
     else:
-        expect_keys(cluster.members, keys)
+        assert_recovered(cluster.members, keys, only="key")
 
 
 def rolled_back_majority(closing):
@@ -267,11 +276,11 @@ def rolled_back_majority(closing):
     cluster = closing(harness.Cluster(3)).start()
     cluster.members.sort(key=lambda member, leader=cluster.leader(): member is not leader)
     older = fill(cluster.members[0], 5)
-    expect_keys(cluster.members, older)
+    catch_up(cluster.members, older)
     for member in cluster.members:
         save(member)
     newer = fill(cluster.members[0], 30)
-    expect_keys(cluster.members, newer)
+    catch_up(cluster.members, newer)
     return cluster, older, newer
 
 
@@ -287,7 +296,7 @@ def test_all_are_put_back(closing):
         wait_for_log(member, LOST_QUORUM)
     roll_back(last)
     last.start()
-    expect_keys(cluster.members, older)
+    assert_recovered(cluster.members, older, only="key")
 
 
 @pytest.mark.long
@@ -305,5 +314,6 @@ def test_majority_is_put_back_while_the_third_is_down(closing, has_equal_terms):
         roll_back(member)
     for member in early:
         member.start()
-    expect_keys(early, older)
+    catch_up(early, older)
     assert f"this member has {len(newer)} keys" in conflict(last.start())
+    assert_recovered(early, older, only="key", down=[last])

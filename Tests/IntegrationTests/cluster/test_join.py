@@ -11,10 +11,12 @@ import pytest
 
 import harness
 import rawhttp
+from damage import FilledCluster, fill
+from recovery import assert_recovered
 from releases import GO, Writes, agree
 from tls_certs import Authority
 from tls_member import SecureMember, authority_flags
-from v3_client import Client, done
+from v3_client import Client, credentials, done
 from v3_reference import ETCD35, HAVE35, WHY35
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no --join")
@@ -22,6 +24,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no -
 
 # What a start logs when it knows its id.
 BEGINNINGS = ("joining a running cluster", "restarting local member")
+ROOT = ("root", "secret")
 
 
 class Joins:
@@ -60,7 +63,7 @@ def newcomer(closing):
 
 @pytest.fixture
 def three():
-    with harness.Cluster(3) as cluster:
+    with FilledCluster(3) as cluster:
         yield cluster
 
 
@@ -69,9 +72,9 @@ def votes(member):
     return member.request("GET", "/readyz").status == 200
 
 
-def wait_voter(member):
-    member.wait_ready()
-    harness.eventually(lambda: votes(member), harness.READY_SECONDS, f"{member.name} votes")
+def assert_joined(cluster, *newcomers, **options):
+    """The newcomers and the running members of a FilledCluster are all of its members, and have recovered."""
+    assert_recovered([*newcomers, *cluster.alive()], cluster.keys, **options)
 
 
 def names(member):
@@ -82,24 +85,24 @@ def refused(member, *words):
     member.start()
     assert member.wait_exit() == 1, member.log_tail()
     for word in words:
-        assert word in member.log(), f"{word!r} is not in the log\n{member.log_tail()}"
+        assert word in member.current_log(), f"{word!r} is not in the log\n{member.log_tail()}"
 
 
 def test_grow(newcomer):
     """One member becomes a cluster of three by the same command, and each is an ordinary member."""
-    with harness.Cluster(1) as cluster:
+    with FilledCluster(1) as cluster:
         first = cluster.members[0]
         first.put("/before", "1")
         for name in ("second", "third"):
             member = newcomer(cluster, name)
-            wait_voter(member.start())
+            assert_joined(cluster, member.start())
             assert member.value("/before", "?quorum=true") == "1"
             cluster.members.append(member)
-        assert names(first) == ["infra0", "second", "third"]
         number = member.id()
         assert member.terminate() == 0
-        wait_voter(member.start())
-        assert member.id() == number and "--join is ignored" in member.log()
+        member.start()
+        assert_joined(cluster)
+        assert member.id() == number and "--join is ignored" in member.current_log()
         first.kill()
         cluster.write_anywhere("/after", "1")
 
@@ -113,6 +116,7 @@ def test_tls_and_users(closing, tmp_path, way):
     files = {"client_flags": authority_flags(authority, pair),
              "peer_flags": authority_flags(authority, pair, peer=True)}
     first = closing(SecureMember("first", **files)).start().wait_ready()
+    keys = fill(first, 2)
     with Client(first.client) as client:
         done(client.call("UserAdd", name="root", password="secret"))
         done(client.call("UserGrantRole", user="root", role="root"))
@@ -126,14 +130,13 @@ def test_tls_and_users(closing, tmp_path, way):
         assert names(first) == ["first"]
         (tmp_path / "password").write_text("secret\n")
         member.flags += ["--join-user", "root", "--join-password-file", str(tmp_path / "password")]
-    wait_voter(member.start())
-    assert names(first) == ["first", "second"]
+    assert_recovered([member.start(), first], keys, tls=credentials(authority, pair), user=ROOT)
 
 
 @pytest.mark.parametrize("keeps_data", [True, False])
 def test_interrupted(newcomer, keeps_data):
     """Killed as soon as the cluster knows it; the next start continues, with or without the data."""
-    with harness.Cluster(1) as cluster:
+    with FilledCluster(1) as cluster:
         first = cluster.members[0]
         member = newcomer(cluster, "second")
         for number in (1, 2):
@@ -144,19 +147,17 @@ def test_interrupted(newcomer, keeps_data):
             if not keeps_data:
                 shutil.rmtree(member.data_dir, ignore_errors=True)
             assert first.put("/meanwhile", "1").status in (200, 201), "it has no vote yet"
-        wait_voter(member.start())
-        assert names(first) == ["infra0", "second"]
+        assert_joined(cluster, member.start())
         assert member.value("/meanwhile", "?quorum=true") == "1"
 
 
 def test_awaited_voter(newcomer):
     """A single member has no quorum until the voter that was added to it starts. An interrupted
     start leaves this state in a cluster without learners."""
-    with harness.Cluster(1) as cluster:
+    with FilledCluster(1) as cluster:
         member = newcomer(cluster, "second")
         assert cluster.members[0].add_member(member.peer).status == 201
-        wait_voter(member.start())
-        assert names(member) == ["infra0", "second"]
+        assert_joined(cluster, member.start())
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
@@ -164,7 +165,7 @@ def test_awaited_voter(newcomer):
 def test_awaited_voter_with_users(newcomer, tmp_path, host):
     """A login needs the quorum, too. The URL of --join need not be the advertised one."""
     (tmp_path / "password").write_text("secret")
-    with harness.Cluster(1) as cluster, Client(cluster.members[0].client) as client:
+    with FilledCluster(1) as cluster, Client(cluster.members[0].client) as client:
         done(client.call("UserAdd", name="root", password="secret"))
         done(client.call("UserGrantRole", user="root", role="root"))
         done(client.call("AuthEnable"))
@@ -177,7 +178,7 @@ def test_awaited_voter_with_users(newcomer, tmp_path, host):
             headers=[("Authorization", token.json()["token"])])
         assert added.status == 200, added
         harness.eventually(lambda: not cluster.members[0].is_leader(), 30, "the loss of the quorum")
-        assert names(member.start().wait_ready()) == ["infra0", "second"]
+        assert_joined(cluster, member.start(), user=ROOT)
 
 
 @pytest.mark.parametrize("has_leader", [0, 1])
@@ -234,19 +235,17 @@ def test_replace_under_load(three, newcomer):
         failures = list(writes.failures)
         member = newcomer(three, "infra9", "--replace", lost.name)
         started = time.monotonic()
-        wait_voter(member.start())
+        assert_joined(three, member.start())
         redundant = time.monotonic()
         writes.progress()
         assert writes.failures == failures
     print(f"full redundancy {redundant - started:.1f} s after the start of the new member, "
           f"{redundant - killed:.1f} s after the loss, {len(writes.acknowledged)} writes")
-    assert names(survivor) == ["infra0", "infra1", "infra9"]
-    writes.check(member)
+    assert_recovered([*three.alive(), member], writes.values())
     agree([*three.alive(), member])
     # Any one may fail again.
     survivor.kill()
-    with Client(member.client) as client:
-        harness.eventually(lambda: client.call("Put", key="after").ok, 20, "a write")
+    assert_recovered([*three.alive(), member], writes.values(), down=[survivor])
 
 
 def test_lost_data(three, newcomer):
@@ -257,8 +256,7 @@ def test_lost_data(three, newcomer):
     refused(member, f"if it has lost its data, add --replace {lost.name}")
     assert len(three.members[0].members()) == 3
     member.flags = ["--replace", lost.name]
-    wait_voter(member.start())
-    assert names(three.members[0]) == ["infra0", "infra1", "infra2"]
+    assert_joined(three, member.start())
 
 
 def test_mistakes(three, newcomer):
@@ -274,7 +272,7 @@ def test_mistakes(three, newcomer):
         refused(member, "belongs to a member of another cluster", f"{alone.data_dir}/member")
         assert names(three.members[0]) == ["infra0", "infra1", "infra2"]
         shutil.move(f"{alone.data_dir}/member", f"{alone.directory}/aside")
-        wait_voter(member.start())
+        assert_joined(three, member.start())
 
 
 def elsewhere():
@@ -342,26 +340,26 @@ def test_continues_after_removal(three, newcomer):
     Later the setting stays, and has no effect on a member that has the name of the lost one."""
     lost, first = three.members[2], three.members[0]
     assert three.remove(lost).status == 204
+    lost.wait_exit()
     member = newcomer(three, "new", "--replace", lost.name)
-    wait_voter(member.start())
-    assert names(first) == ["infra0", "infra1", "new"]
+    assert_joined(three, member.start())
     namesake = newcomer(three, lost.name)
-    wait_voter(namesake.start())
+    assert_joined(three, namesake.start(), member)
     namesake.kill()
     before = ids(first)
     member.kill()
-    wait_voter(member.start())
+    assert_joined(three, member.start(), down=[namesake])
     assert member.terminate() == 0
     # Without --join, too.
-    wait_voter(member.start(command=member.standard_flags()[:-2] + member.flags))
+    assert_joined(three, member.start(command=member.standard_flags()[:-2] + member.flags), down=[namesake])
     assert ids(first) == before
 
 
 def test_killed_while_replacing(newcomer):
     """In a cluster of four, the remaining three look complete: only the newcomer's record shows
     that it has removed a member."""
-    with harness.Cluster(4) as cluster:
-        lost, first = cluster.members[3], cluster.members[0]
+    with FilledCluster(4) as cluster:
+        lost = cluster.members[3]
         lost.kill()
         member = newcomer(cluster, "new", "--replace", lost.name, peer=lost.peer).start()
         harness.eventually(lambda: "removed the lost member" in member.log(), 40, "the removal",
@@ -370,8 +368,7 @@ def test_killed_while_replacing(newcomer):
         # The kill may have come too late to precede the log.
         for name in ("wal", "snap"):
             shutil.rmtree(pathlib.Path(member.data_dir, "member", name), ignore_errors=True)
-        wait_voter(member.start())
-        assert names(first) == ["infra0", "infra1", "infra2", "new"]
+        assert_joined(cluster, member.start())
         harness.eventually(lambda: not pathlib.Path(member.data_dir, "member/admission").exists(),
                            10, "the end of the record")
 
@@ -386,7 +383,7 @@ def test_replace_with_tls_and_users(closing, tmp_path, binary):
     pair = authority.leaf("member", cn="root", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
     files = {"client_flags": authority_flags(authority, pair),
              "peer_flags": authority_flags(authority, pair, peer=True)}
-    cluster = closing(harness.Cluster(0))
+    cluster = closing(FilledCluster(0))
     cluster.members = [SecureMember(name, binary, **files) for name in "abcd"]
     for member in cluster.members:
         member.initial_cluster = ",".join(f"{m.name}={m.peer}" for m in cluster.members)
@@ -401,11 +398,7 @@ def test_replace_with_tls_and_users(closing, tmp_path, binary):
     member.start()
     harness.eventually(lambda: "ready to serve client requests" in member.log(), 60, "a learner")
     member.kill()
-    wait_voter(member.start())
-    with Client(first.client) as client:
-        first.credentials = [
-            ("Authorization", done(client.call("Authenticate", name="root", password="secret")).token)]
-    assert names(first) == ["a", "b", "c", "e"]
+    assert_joined(cluster, member.start(), tls=credentials(authority, pair), user=ROOT)
 
 
 @pytest.mark.long
@@ -417,14 +410,14 @@ def test_two_newcomers(three, newcomer):
     [late] = harness.eventually(lambda: [m for m in both if not m.alive()], 60, "the end of one")
     assert late.wait_exit() == 1 and "if it has been replaced already" in late.log()
     both.remove(late)
-    wait_voter(both[0])
-    assert names(three.members[0]) == ["infra0", "infra1", both[0].name]
+    assert_joined(three, both[0])
 
 
 def test_permanent_learner(newcomer):
-    with harness.Cluster(1) as cluster:
+    with FilledCluster(1) as cluster:
         member = newcomer(cluster, "reader", "--auto-promote-learners=false").start()
         harness.eventually(lambda: "remaining a learner" in member.log(), 40, "the end of joining")
+        assert_joined(cluster, learners=[member])
         assert not votes(member)
         # Its settings on another machine do not make it the remains of an interrupted start.
         before = ids(cluster.members[0])
@@ -435,7 +428,7 @@ def test_permanent_learner(newcomer):
 
 @pytest.mark.long
 def test_learner_of_an_operator_stays_one_with_auto(closing, newcomer):
-    with harness.Cluster(1, flags=["--max-learners=2"]) as cluster:
+    with FilledCluster(1, flags=["--max-learners=2"]) as cluster:
         first, reader = cluster.members[0], closing(harness.Member("reader", flags=cluster.flags))
         with Client(first.client) as client:
             assert client.call("MemberAdd", peerURLs=[reader.peer], isLearner=True).ok
@@ -445,7 +438,7 @@ def test_learner_of_an_operator_stays_one_with_auto(closing, newcomer):
         reader.state = "auto"
         reader.start().wait_ready()
         # A member that has added itself begins later, and so is promoted later than it would be.
-        wait_voter(newcomer(cluster, "second", *cluster.flags).start())
+        assert_joined(cluster, newcomer(cluster, "second", *cluster.flags).start(), learners=[reader])
         assert not votes(reader)
 
 
@@ -466,9 +459,9 @@ def test_endpoint_is_a_learner(newcomer):
 def test_replace_in_newest_etcd(newcomer):
     with GO[-1].cluster(3) as cluster:
         lost = cluster.leader()
+        keys = fill(lost, 2)
         lost.kill()
-        wait_voter(newcomer(cluster, "new", "--replace", lost.name).start())
-        assert names(cluster.alive()[0]) == [*(m.name for m in cluster.alive()), "new"]
+        assert_recovered([newcomer(cluster, "new", "--replace", lost.name).start(), *cluster.alive()], keys)
 
 
 @pytest.mark.skipif(not GO[-1].available, reason="needs etcd 3.7")
@@ -476,7 +469,7 @@ def test_leader_without_metrics(newcomer):
     """The client port of etcd serves gRPC only. The start ends, and the way that it names works."""
     with GO[-1].cluster(3) as cluster:
         lost = cluster.members[2]
-        number = lost.id()
+        number, keys = lost.id(), fill(lost, 2)
         for member in cluster.members:
             member.kill()
         for member in cluster.members[:2]:
@@ -491,21 +484,20 @@ def test_leader_without_metrics(newcomer):
         refused(member, f"cannot ask the leader whether member {lost.name} ({number}) is lost", "#a-member-cannot-join")
         harness.settled(lambda: cluster.leader().remove_member(number))
         member.flags = []
-        wait_voter(member.start())
+        # The members of etcd serve no gRPC at the URLs that the harness knows.
+        assert_recovered([member.start()], keys, down=cluster.alive())
 
 
 @pytest.mark.skipif(not HAVE35, reason=WHY35)
 def test_into_etcd(newcomer):
     """Members of etcd 3.5 add no member while one is down: the lost one is removed first."""
-    with harness.Cluster(3, [ETCD35] * 3) as cluster:
+    with FilledCluster(3, [ETCD35] * 3) as cluster:
         cluster.members[0].put("/before", "1")
         fourth = newcomer(cluster, "fourth")
-        wait_voter(fourth.start())
-        assert len(cluster.members[0].members()) == 4
+        assert_joined(cluster, fourth.start())
         cluster.members[2].kill()
         harness.eventually(lambda: any(m.is_leader() for m in [*cluster.alive(), fourth]),
                            harness.READY_SECONDS, "a leader")
         member = newcomer(cluster, "fifth", "--replace", cluster.members[2].name)
-        wait_voter(member.start())
-        assert names(cluster.members[0]) == ["fifth", "fourth", "infra0", "infra1"]
+        assert_joined(cluster, member.start(), fourth)
         assert member.value("/before", "?quorum=true") == "1"

@@ -3,7 +3,8 @@
 import pytest
 
 import harness
-from test_join import names, newcomer, votes, wait_voter  # noqa: F401 (a fixture)
+from damage import FilledCluster
+from test_join import assert_joined, newcomer, votes  # noqa: F401 (a fixture)
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no --join")
 
@@ -15,21 +16,21 @@ def with_reader(cluster, newcomer):
 
 
 def test_replace(newcomer):
-    with harness.Cluster(3) as cluster:
+    with FilledCluster(3) as cluster:
         reader, (first, _, lost) = with_reader(cluster, newcomer), cluster.members
         first.put("/before", "1")
         lost.kill()
         member = newcomer(cluster, "new", "--replace", lost.name).start()
-        wait_voter(member)
-        assert names(first) == ["infra0", "infra1", "new", "reader"] and not votes(reader)
+        assert_joined(cluster, member, learners=[reader])
+        assert not votes(reader)
         first.kill()
         cluster.write_anywhere("/after", "1")
         assert member.value("/before", "?quorum=true") == "1"
 
 
 def test_advice_for_a_further_member(newcomer):
-    with harness.Cluster(1) as cluster:
-        with_reader(cluster, newcomer)
+    with FilledCluster(1) as cluster:
+        reader = with_reader(cluster, newcomer)
         member = newcomer(cluster, "new").start()
         harness.eventually(lambda: "cannot join yet" in member.log(), 20, "the reason")
         assert "the learners are [reader" in member.log()
@@ -37,4 +38,4 @@ def test_advice_for_a_further_member(newcomer):
         # That section says to add the member as a voter, and to start it again.
         member.kill()
         assert harness.settled(lambda: cluster.members[0].add_member(member.peer)).status == 201
-        wait_voter(member.start())
+        assert_joined(cluster, member.start(), learners=[reader])

@@ -6,6 +6,8 @@ import pytest
 
 import documents
 import harness
+from damage import FilledCluster
+from recovery import assert_recovered
 from v3_client import Client
 
 # The exit code of a removed member.
@@ -14,7 +16,7 @@ REMOVED = 0 if harness.TESTING_REFERENCE else 3
 
 @pytest.fixture
 def three():
-    with harness.Cluster(3) as cluster:
+    with FilledCluster(3) as cluster:
         yield cluster
 
 
@@ -25,6 +27,7 @@ def body(urls):
 def test_add_and_remove(three):
     three.members[0].put("/before", "1")
     late = three.add("late")
+    assert_recovered(three.members, three.keys)
     assert late.value("/before", "?quorum=true") == "1"
     listings = [member.wait_ready(others=[late]).members() for member in three.members]
     assert all(listing == listings[0] for listing in listings) and len(listings[0]) == 4
@@ -35,11 +38,12 @@ def test_add_and_remove(three):
     assert late.wait_exit() == REMOVED
     assert "removed" in late.log().lower(), "it says why it stopped"
     assert len(three.members[0].members()) == 3
+    assert_recovered(three.alive(), three.keys)
     three.members[0].put("/after", "3")
     # It stays out, and says so, when it is started again.
     late.start()
     assert late.wait_exit() == REMOVED or harness.TESTING_REFERENCE
-    assert "removed" in late.log().lower()
+    assert "removed" in late.current_log().lower()
 
 
 def test_remove_the_leader(three):
@@ -49,7 +53,7 @@ def test_remove_the_leader(three):
     assert leader.wait_exit() == REMOVED
     three.write_anywhere("/on", "1", 10)
     assert three.leader() is not leader
-    assert len(survivor.members()) == 2
+    assert_recovered(three.alive(), three.keys)
 
 
 def test_remove_through_itself(three):
@@ -69,9 +73,8 @@ def test_update_peer_url(three):
     assert answer.status == 204
     moving.terminate()
     moving.peer = new
-    moving.start().wait_ready()
-    urls = {m["name"]: m["peerURLs"] for m in three.leader().members()}
-    assert urls[moving.name] == [new]
+    moving.start()
+    assert_recovered(three.members, three.keys)
     three.write_anywhere("/moved", "1")
     harness.eventually(lambda: moving.value("/moved") == "1", 10, "replication to the new place")
 

@@ -8,7 +8,9 @@ import pytest
 
 import content
 import harness
+from damage import fill
 from leadership import make_leader
+from recovery import assert_recovered
 from watching import Watch
 
 GO, US = harness.REFERENCE, harness.OURS
@@ -86,7 +88,9 @@ def test_one_killed(cluster):
         victim.kill()
         for step in range(30):
             cluster.write_anywhere(f"/killed/{number}/{step}", str(step))
-        victim.start().wait_ready()
+        keys = fill(cluster.alive()[0], 2, victim.name)
+        victim.start()
+        assert_recovered(cluster.members, keys)
         assert victim.value(f"/killed/{number}/29", "?quorum=true") == "29"
         harness.eventually(lambda v=victim, n=number: v.value(f"/killed/{n}/29") == "29", 10,
                            "the local tree")
@@ -94,12 +98,13 @@ def test_one_killed(cluster):
 
 def test_all_killed(cluster):
     content.bulk(cluster.leader().address, "/all", 50)
+    keys = fill(cluster.leader(), 2)
     for member in cluster.members:
         member.kill()
     for member in cluster.members:
         member.start()
+    assert_recovered(cluster.members, keys)
     for member in cluster.members:
-        member.wait_ready()
         assert member.value("/all/49", "?quorum=true") == "v49"
 
 
@@ -124,3 +129,4 @@ def test_snapshot_transfer(sender, receiver):
         late.kill()
         late.start().wait_ready()
         assert late.value(key) == last
+        assert_recovered(three.members, {})

@@ -7,7 +7,9 @@ import time
 import pytest
 
 import harness
+from damage import FilledCluster
 from named_members import Pod, Zone
+from recovery import assert_recovered
 from tls_certs import Authority
 from tls_member import authority_flags
 from v3_reference import ETCD35, HAVE35, WHY35
@@ -27,7 +29,7 @@ def pods(closing, zone):
         def free():
             return harness.free_port(), harness.free_port()
         ports = None if scheme == "https" else free()
-        cluster = closing(harness.Cluster(0))
+        cluster = closing(FilledCluster(0))
         cluster.members = [Pod(zone, number, ports or free(), scheme, binary=binary)
                            for number, binary in enumerate(binaries)]
         for pod in cluster.members:
@@ -68,8 +70,7 @@ def test_swapped_addresses(pods, zone, others):
         text in first.log() for text in ("to field mismatch", "; waiting")), 30, "a wrong member")
     for pod in cluster.members:
         pod.publish()
-    for pod in cluster.members:
-        pod.wait_ready(20)
+    assert_recovered(cluster.members, cluster.keys, seconds=20)
     lease = first.gateway("lease/grant", TTL=60).json()["ID"]
     assert first.gateway("lease/timetolive", ID=lease).json()["grantedTTL"] == "60"
 
@@ -81,6 +82,7 @@ def test_name_that_is_published_when_ready(pods, zone):
     del zone.addresses[pod.host]
     pod.move(9)
     assert pod.start().wait_ready(15).put("/back", "1").status == 201
+    assert_recovered(cluster.members, cluster.keys)
 
 
 def test_first_name_server_is_down(pods, zone):
@@ -90,6 +92,7 @@ def test_first_name_server_is_down(pods, zone):
     pod.kill()
     zone.use(zone.silent, zone.server, seconds=5)
     assert pod.start().wait_ready(20).put("/back", "1").status == 201
+    assert_recovered(cluster.members, cluster.keys)
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
@@ -109,7 +112,7 @@ def test_names_that_do_not_exist(pods, zone, tmp_path, scheme):
     # Two queries a second for each user of the name, of which a start has up to ten; no flood.
     assert zone.queries[before:].count(pod.host) <= 20 * (time.monotonic() - began + 1)
     pod.publish()
-    pod.wait_ready()
+    assert_recovered(cluster.members, cluster.keys)
 
 
 @pytest.mark.parametrize("server", ["server", "silent"])

@@ -10,6 +10,7 @@ import pytest
 import harness
 import rawhttp
 from named_members import Pod, Zone
+from recovery import assert_recovered
 from tls_certs import Authority
 from tls_member import SecureMember, authority_flags
 from v3_client import Client, done
@@ -35,17 +36,17 @@ def three(closing):
     return configure([closing(harness.Member(f"m{number}")) for number in range(3)])
 
 
-def serve(*members):
-    """Starts those that do not run, and waits until all are voters."""
+def serve(members, keys, **options):
+    """Starts the members that do not run. All must recover as one cluster that has only these keys."""
     for member in members:
         if not member.alive():
             member.start()
-
-    def votes(member):
-        assert member.alive(), member.log_tail()
-        return member.request("GET", "/readyz", timeout=5).status == 200
-    for member in members:
-        harness.eventually(lambda: votes(member), SECONDS, f"{member.name} votes", pause=0.2)
+    assert_recovered(members, dict.fromkeys(keys, ""), only="", seconds=SECONDS, **options)
+    # The peer port with TLS does not show the IDs without a certificate.
+    if not options:
+        headers = [call(member, "Range", key="none").header for member in members]
+        assert len({header.cluster_id for header in headers}) == 1
+        assert {int(listed["id"], 16) for listed in members[0].members()} == {header.member_id for header in headers}
 
 
 def wipe(member):
@@ -73,20 +74,11 @@ def call(member, method, **fields):
     return harness.eventually(attempt, SECONDS, method, pause=0.2)[0]
 
 
-def check(members, keys):
-    """All are in one cluster that has no further member, and have these keys."""
-    responses = [call(member, "Range", key="\0", range_end="\0") for member in members]
-    assert len({response.header.cluster_id for response in responses}) == 1
-    for response in responses:
-        assert {kv.key.decode() for kv in response.kvs} == set(keys)
-    assert {int(listed["id"], 16) for listed in members[0].members()} == {
-        response.header.member_id for response in responses}
-
-
 def form(members):
-    serve(*members)
+    serve(members, [])
     call(members[0], "Put", key="kept")
-    check(members, ["kept"])
+    for member in members:
+        assert call(member, "Range", key="kept").count == 1
     return members
 
 
@@ -119,9 +111,8 @@ def test_whole_life(closing, tmp_path):
         call(member, "Put", key=former)
         keys.append(former)
         wipe(member)
-        serve(*three)
+        serve(three, keys)
         assert member.id() != former
-        check(three, keys)
 
     ids = [member.id() for member in three]
     for member in three:
@@ -131,8 +122,7 @@ def test_whole_life(closing, tmp_path):
         member.start()
     for member in three:
         member.publish()
-    serve(*configure(five))
-    check(five, keys)
+    serve(configure(five), keys)
     assert [member.id() for member in three] == ids
 
 
@@ -149,8 +139,7 @@ def test_two_volumes_missing(three):
     assert not has_log(unmounted) and not has_log(deleted)
     wipe(unmounted)
     os.rename(f"{unmounted.directory}/volume", unmounted.data_dir)
-    serve(*three)
-    check(three, ["kept"])
+    serve(three, ["kept"])
 
 
 def test_volume_that_returns(three):
@@ -158,12 +147,11 @@ def test_volume_that_returns(three):
     member = form(three)[0]
     member.kill()
     os.rename(member.data_dir, f"{member.directory}/volume")
-    serve(*three)
+    serve(three, ["kept"])
     call(member, "Put", key="meanwhile")
     wipe(member)
     os.rename(f"{member.directory}/volume", member.data_dir)
-    serve(*three)
-    check(three, ["kept", "meanwhile"])
+    serve(three, ["kept", "meanwhile"])
 
 
 def test_id_that_may_have_voted(three, closing):
@@ -176,8 +164,7 @@ def test_id_that_may_have_voted(three, closing):
     four = configure([*three, added])
     logs(added, "too few members respond")
     assert not has_log(added)
-    serve(*four)
-    check(four, ["kept"])
+    serve(four, ["kept"])
 
 
 def test_removed_member_stays_away(three):
@@ -185,10 +172,11 @@ def test_removed_member_stays_away(three):
     number = member.id()
     member.kill()
     harness.settled(lambda: others[0].remove_member(number))
-    check(others, ["kept"])
+    serve(others, ["kept"])
     assert member.start().wait_exit() == 3
     assert has_log(member)
-    check(others, ["kept"])
+    assert all(other.alive() for other in others)
+    serve(others, ["kept"])
 
 
 def test_tls_and_users(closing, tmp_path):
@@ -202,7 +190,7 @@ def test_tls_and_users(closing, tmp_path):
         peer_flags=authority_flags(authority, pair, peer=True),
         flags=["--join-user=root", f"--join-password-file={password}", "--bcrypt-cost=4"]))
         for name in "abc"]
-    serve(*configure([first]))
+    form(configure([first]))
     call(first, "UserAdd", name="root", password="secret")
     call(first, "UserGrantRole", user="root", role="root")
     call(first, "AuthEnable")
@@ -210,12 +198,11 @@ def test_tls_and_users(closing, tmp_path):
     logs(second, "Set --join-user and --join-password-file")
     assert not has_log(second)
     password.write_text("secret")
-    serve(*members)
+    serve(members, ["kept"], user=("root", "secret"))
     former = first.id()
     wipe(first)
-    serve(*members)
+    serve(members, ["kept"], user=("root", "secret"))
     assert first.id() != former
-    assert call(first, "Authenticate", name="root", password="secret").token
 
 
 def test_emptied_with_state_new(three):
@@ -230,5 +217,4 @@ def test_emptied_with_state_new(three):
     # The log that it has created meanwhile changes nothing.
     emptied.kill()
     logs(emptied, '"situation":"lost-quorum"')
-    serve(holder, lagging, emptied)
-    assert call(lagging, "Range", key="acknowledged").count == 1
+    serve(three, ["kept", "acknowledged"])

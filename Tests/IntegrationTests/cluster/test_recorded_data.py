@@ -13,6 +13,7 @@ import recorded_data
 import recordings
 import releases
 from recorded_data import ROOT, state, state_of
+from recovery import assert_recovered
 from v3_client import Client, done
 
 RECORDED = pytest.mark.parametrize("release", recordings.releases())
@@ -39,6 +40,12 @@ def reaches(member, version):
                        f"versions {version}")
 
 
+def assert_recorded_member_recovered(member, expected, writes):
+    """The member keeps the peer URL of the recording. That has only digests of its keys, which `state` compares."""
+    [(_, _, member.peer, _)] = expected["state"]["members"]
+    assert_recovered([member], writes)
+
+
 @RECORDED
 def test_directory(release, closing):
     """A member with users, roles, leases, an alarm and auth enabled."""
@@ -57,6 +64,7 @@ def test_directory(release, closing):
     member.terminate()
     releases.RAISED.run_by(member).start()
     reaches(member, "3.7")
+    assert_recorded_member_recovered(member, expected, {"after": "1"})
 
 
 @RECORDED
@@ -71,6 +79,9 @@ def test_snapshot(release, closing, tmp_path):
     assert [name for _, name, *_ in found.pop("members")] == ["restored"]
     del expected["members"]
     assert found == expected
+    with Client(member.client) as client:
+        done(client.call("Alarm", action="DEACTIVATE", alarm="NOSPACE", memberID=77))
+    assert_recovered([member], {})
 
 
 @RECORDED
@@ -89,6 +100,7 @@ def test_lowered(release, closing):
     NEWEST.run_by(member).start().wait_ready()
     harness.eventually(lambda: "the cluster has been downgraded" in member.log(), 30, "the end")
     assert state_of(member) == expected["state"]
+    assert_recorded_member_recovered(member, expected, {})
 
 
 @RECORDED
@@ -111,7 +123,7 @@ def test_cluster(release, tmp_path):
             number = int(learner.id(), 16)
             harness.eventually(lambda: client.call("MemberPromote", ID=number).ok, 30,
                                "the learner's promotion")
-        learner.wait_ready()
+        assert_recovered(cluster.members, {})
         releases.agree(cluster.members)
 
 
@@ -150,6 +162,7 @@ def test_join(release, kind):
         member.terminate()
         member.start(extra=["--force-new-cluster"]).wait_ready()
         found = state_of(member)
+        assert_recovered([member], {})
     assert [name for _, name, *_ in found.pop("members")] == ["joining"]
     del recorded["state"]["members"]
     assert found == recorded["state"]

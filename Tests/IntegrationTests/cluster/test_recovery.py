@@ -8,6 +8,7 @@ import pytest
 
 import harness
 import v3_reference
+from recovery import assert_recovered
 from v3_client import Client, done
 from v3_reference import ETCD35, ETCDCTL34
 
@@ -46,18 +47,16 @@ def recovered(member):
     return copy
 
 
-def expect(member, last, has_v2=True):
-    with Client(member.client) as client:
-        assert client.value("last") == str(last).encode()
-    if has_v2:
+def expect(members, last, has_v2=True):
+    assert_recovered(members, {"last": str(last)})
+    for member in members if has_v2 else ():
         assert member.value("/last", "?quorum=true") == str(last)
 
 
 def check(copy, last, extra=(), binary=None, has_v2=True):
     copy.binary = binary or copy.binary
     try:
-        copy.start(extra=extra).wait_ready()
-        expect(copy, last, has_v2)
+        expect([copy.start(extra=extra)], last, has_v2)
     finally:
         copy.close()
 
@@ -89,9 +88,7 @@ def test_last_write(size, number):
             check(copied(leader), count, [FORCE], binary=ETCD35)
         if size == 1:
             check(copied(leader), count)
-        cluster.start()
-        for member in cluster.members:
-            expect(member, count)
+        expect(cluster.start().members, count)
 
 
 @pytest.mark.skipif(not v3_reference.HAVE34, reason=v3_reference.WHY34)
@@ -108,7 +105,7 @@ def test_backup_with_snapshot():
         try:
             copy.start(extra=[FORCE]).wait_ready()
             assert copy.value("/last") == "14"
-            assert [m["peerURLs"] for m in copy.members()] == [[copy.peer]]
+            assert_recovered([copy], {})
         finally:
             copy.close()
     finally:

@@ -9,8 +9,9 @@ import examples
 import harness
 import releases
 import v3_content
+from recovery import assert_recovered
 from releases import GO, OURS, RAISED, Writes, agree
-from v3_client import Client, done
+from v3_client import Client
 
 # What the log of a release contains that is started on the directory of a newer one.
 OLDER = {"3.4": "cluster cannot be downgraded",
@@ -45,7 +46,7 @@ def served(member, error):
     if not error:
         return member.wait_ready()
     assert member.wait_exit() != 0
-    assert error in member.log().replace('\\"', '"'), member.log_tail()
+    assert error in member.current_log().replace('\\"', '"'), member.log_tail()
     return None
 
 
@@ -96,8 +97,7 @@ def test_member(source, program):
         writes.progress()
         late.start().wait_ready()
         agree(cluster.members)
-        for member in cluster.members:
-            writes.check(member)
+        assert_recovered(cluster.members, writes.values())
 
 
 def fill(member):
@@ -120,13 +120,12 @@ def test_directory(source, program):
         program.run_by(member).start()
         if not served(member, error_of("directory", source, program)):
             return
-        writes.check(member)
+        assert_recovered([member], writes.values())
         with Client(member.client) as client:
             assert client.hash_kv(revision).hash == hashed
             client.put("after", "1")
         member.terminate()
-        member.start().wait_ready()
-        writes.check(member)
+        assert_recovered([member.start()], writes.values() | {"after": "1"})
 
 
 @matrix
@@ -137,7 +136,8 @@ def test_snapshot(source, program, tmp_path, closing):
     with source.cluster(1) as cluster:
         [member] = cluster.members
         fill(member)
-        with Writes(cluster):
+        with Writes(cluster) as writes:
+            saved = writes.values()
             releases.save(member, image)
         restored = closing(program.member("restored"))
         code, messages = program.restore(image, restored)
@@ -148,7 +148,7 @@ def test_snapshot(source, program, tmp_path, closing):
         with Client(member.client) as old, Client(restored.client) as new:
             revision = new.get("none").header.revision
             assert new.hash_kv(revision).hash == old.hash_kv(revision).hash
-            done(new.call("Put", key="after", value="1"))
+        assert_recovered([restored], saved)
 
 
 @needs_programs
@@ -175,8 +175,8 @@ def test_replaced_in_place(steps):
                 writes.progress()
                 print(f"{program}: {len(writes.acknowledged)} writes acknowledged, "
                       f"{len(writes.failures)} failed")
+        assert_recovered(cluster.members, writes.values())
         for member in cluster.members:
-            writes.check(member)
             with Client(member.client) as client:
                 assert client.hash_kv(revision).hash == hashed
 
@@ -222,4 +222,4 @@ def test_member_that_was_not_restored(closing, tmp_path, etcd):
     assert told["see"] == "troubleshooting.md#other-data"
     forgotten.terminate()
     examples.run_on_files("keep-data-of-peers", forgotten)
-    damage.expect_keys([forgotten.start()], keys)
+    assert_recovered([forgotten.start(), *restored], keys, only="key")

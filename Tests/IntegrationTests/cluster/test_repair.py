@@ -25,10 +25,10 @@ import examples
 import harness
 import rawhttp
 import releases
-from damage import (LOST_QUORUM, REPAIRED, SECONDS, destroy_database, encoded, expect_keys, fill, flip,
-                    has_moved_files, last_entry, move_leader, overwrite_log_end, paths, put, read, roll_back, save,
-                    wait_for_log)
+from damage import (LOST_QUORUM, REPAIRED, SECONDS, destroy_database, encoded, fill, flip, has_moved_files,
+                    last_entry, move_leader, overwrite_log_end, paths, put, read, roll_back, save, wait_for_log)
 from notify_socket import NotifySocket
+from recovery import assert_recovered
 from v3_client import Client, done
 
 CHANCE = random.Random(harness.SEED)
@@ -69,15 +69,8 @@ class Three(harness.Cluster):
         with contextlib.suppress(OSError):
             self.leader().gateway("maintenance/transfer-leadership", targetID=target)
 
-    def wait_whole(self):
-        """Waits until each member serves as one of three voters, and checks its keys."""
-        def has_three_voters(member):
-            listed = member.gateway("cluster/member/list").json()["members"]
-            return [each.get("isLearner", False) for each in listed] == [False] * 3
-        for member in self.members:
-            member.wait_ready(SECONDS)
-            harness.eventually(lambda: has_three_voters(member), SECONDS, "three voters")
-            assert harness.eventually(lambda: read(member, "mark/"), SECONDS, "a read") == self.marks
+    def assert_recovered(self, **options):
+        assert_recovered(self.members, self.marks, only="mark/", **options)
 
 
 class Load:
@@ -128,7 +121,7 @@ def enable_auth(member):
 
 def damage(cluster, member, kind, is_running):
     """Damages a member, and returns the seconds until the cluster is whole again."""
-    number, repairs = member.id(), member.log().count(REPAIRED)
+    number, repairs = member.id(), member.current_log().count(REPAIRED)
     if kind == "rollback":
         save(member)
     value = cluster.mark(member)
@@ -143,11 +136,12 @@ def damage(cluster, member, kind, is_running):
         flip(member, kind, value)
     began = time.monotonic()
     if not member.alive():
+        repairs = 0
         # With `auto`, an older copy asks for the election after which it catches up.
         member.start(["--initial-cluster-state=auto"] * (kind == "rollback"))
     if kind != "rollback":
         wait_for_log(member, REPAIRED, repairs + 1)
-    cluster.wait_whole()
+    cluster.assert_recovered()
     assert (member.id() == number) == (kind != "log" or is_running)
     return time.monotonic() - began
 
@@ -173,9 +167,7 @@ def test_under_load(closing):
     load.close()
     print(f"{len(load.acknowledged)} acknowledged writes, {load.reads} checked reads")
     assert load.reads and not load.wrong
-    expected = {key: key[::-1] for key in load.acknowledged}
-    for member in cluster.members:
-        assert harness.eventually(lambda: read(member, "load/"), SECONDS, "a read").items() >= expected.items()
+    assert_recovered(cluster.members, {key: key[::-1] for key in load.acknowledged})
 
 
 def test_beside_etcd(reference, closing):
@@ -198,7 +190,8 @@ def test_unreadable_sector(closing):
         member.process.send_signal(signal.SIGBUS)
         assert member.wait_exit() == -signal.SIGBUS
     crash()
-    member.start().wait_ready()
+    member.start()
+    cluster.assert_recovered()
     assert not os.path.exists(f"{member.data_dir}/member/damaged")
     crash()
     member.wrapper = ["strace", "-Dfq", "-o/dev/null", f"-P{paths(member, 'database')[0]}", "-etrace=pread64",
@@ -207,7 +200,7 @@ def test_unreadable_sector(closing):
     member.wrapper = []
     wait_for_log(member.start(), REPAIRED)
     assert "input/output error" in member.log().lower()
-    cluster.wait_whole()
+    cluster.assert_recovered()
 
 
 def test_reports_and_limits(closing, tmp_path):
@@ -228,7 +221,7 @@ def test_reports_and_limits(closing, tmp_path):
         assert "STOPPING=1" not in systemd.lines
     harness.eventually(lambda: b"\netcd_swift_repair_pending 0\n" in member.request("GET", "/metrics").body,
                        SECONDS, "the end of the repair")
-    cluster.wait_whole()
+    cluster.assert_recovered()
     assert member.value("/v2") == "kept"
     assert value[1:].encode() in pathlib.Path(member.data_dir, "member/damaged/1/snap/db").read_bytes()
     assert b"\netcd_swift_repairs_total 1\n" in member.request("GET", "/metrics").body
@@ -241,8 +234,8 @@ def test_reports_and_limits(closing, tmp_path):
     assert member.terminate() == 0
 
     destroy_database(member)
-    assert member.start().wait_exit() == 1 and "has reached --auto-repair-limit" in member.log()
-    assert member.start(["--auto-repair=false"]).wait_exit() == 1 and "--auto-repair is false" in member.log()
+    assert member.start().wait_exit() == 1 and "has reached --auto-repair-limit" in member.current_log()
+    assert member.start(["--auto-repair=false"]).wait_exit() == 1 and "--auto-repair is false" in member.current_log()
     assert os.listdir(f"{member.data_dir}/member/damaged") == ["1"]
 
 
@@ -270,14 +263,14 @@ def test_rollback(closing):
             return client.connect_ex(member.address) == errno.ECONNREFUSED
     harness.eventually(is_refused, SECONDS, "a closed port")
     absent.start()
-    cluster.wait_whole()
+    cluster.assert_recovered()
 
     harness.eventually(has_witnessed, SECONDS, "a write under the witness")
     member.kill()
     shutil.rmtree(member.data_dir)
     member.state = "existing"
     move_leader(member.start())
-    cluster.wait_whole()
+    cluster.assert_recovered()
     assert member.id() == number and not has_moved_files(member)
 
 
@@ -291,7 +284,8 @@ def test_beside_etcd_with_a_voter_down(closing):
     down.kill()
     member.kill()
     overwrite_log_end(member, b"\xff" * 4096)
-    expect_keys([member.start()], keys)
+    member.start()
+    assert_recovered(cluster.alive(), keys, only="key", down=[down])
     assert member.id() == number and not has_moved_files(member)
 
     member.kill()
@@ -299,7 +293,8 @@ def test_beside_etcd_with_a_voter_down(closing):
     wait_for_log(member.start(), "adds no member while a voter is down")
     assert len(peer.members()) == 5 and not has_moved_files(member)
     down.start()
-    expect_keys([member], keys)
+    wait_for_log(member, REPAIRED)
+    assert_recovered(cluster.members, keys, only="key")
 
 
 @pytest.mark.long
@@ -316,7 +311,7 @@ def test_volume_is_mounted_while_the_member_waits(closing):
     os.rename(member.data_dir, member.data_dir + ".hidden")
     os.rename(member.data_dir + ".volume", member.data_dir)
     member.resume()
-    expect_keys([member], keys)
+    assert_recovered(cluster.members, keys, only="key")
 
 
 @pytest.mark.long
@@ -331,7 +326,7 @@ def test_two_damaged_members(closing):
         member.start()
     for member in damaged:
         wait_for_log(member, REPAIRED)
-    cluster.wait_whole()
+    cluster.assert_recovered()
 
     # Both heal their logs while they run.
     value = cluster.mark(*damaged)
@@ -339,7 +334,7 @@ def test_two_damaged_members(closing):
         flip(member, "log", value)
     for member in damaged:
         wait_for_log(member, REPAIRED, 2)
-    cluster.wait_whole()
+    cluster.assert_recovered()
 
     value = cluster.mark(*damaged)
     for member in damaged:
@@ -349,7 +344,7 @@ def test_two_damaged_members(closing):
         member.start()
     stopped = harness.eventually(lambda: [each for each in damaged if not each.alive()], SECONDS, "an exit")[0]
     assert stopped.wait_exit() == 1
-    assert f"recover {sound.name}" in stopped.log() and "run: etcd-swift recover" in stopped.log()
+    assert f"recover {sound.name}" in stopped.current_log() and "run: etcd-swift recover" in stopped.current_log()
     assert all(paths(member, "log") for member in damaged)
 
 
@@ -360,7 +355,7 @@ def test_all_databases_after_a_power_failure(closing):
     for member in cluster.members:
         member.kill()
         destroy_database(member)
-    cluster.start().wait_whole()
+    cluster.start().assert_recovered()
 
 
 def test_single_member(start, reference):
@@ -371,14 +366,15 @@ def test_single_member(start, reference):
     member.terminate()
     flip(member, "database", "value-3-")
     wait_for_log(member.start(), REPAIRED)
-    expect_keys([member], keys)
+    assert_recovered([member], keys, only="key")
     starts = member.log().count("ready to serve client requests")
     flip(member, "log", "value-3-")
     wait_for_log(member, REPAIRED, 2)
+    assert_recovered([member], keys, only="key")
     assert member.log().count("ready to serve client requests") == starts
     member.kill()
     member.binary, member.flags = reference, []
-    expect_keys([member.start()], keys)
+    assert_recovered([member.start()], keys, only="key")
 
 
 @pytest.mark.parametrize("data, records", [(b"\xff" * 4096, 0), (CHANCE.randbytes(4096), 0), (bytes(4096), 12)],
@@ -389,7 +385,7 @@ def test_end_of_every_log(closing, data, records):
     cluster = closing(harness.Cluster(3)).start()
     cluster.write_anywhere("/v2", "kept")
     keys = fill(cluster.members[0], 40)
-    expect_keys(cluster.members, keys)
+    assert_recovered(cluster.members, keys, only="key")
     # Only the databases will have the last keys. A commit is complete when the next one has begun.
     for value in ("first-commit", "next-commit"):
         harness.eventually(lambda: put(cluster.members[0], "filler", value), SECONDS, "a write")
@@ -401,7 +397,7 @@ def test_end_of_every_log(closing, data, records):
     for member in cluster.members:
         member.start()
     cluster.members[0].wait_ready(SECONDS)
-    expect_keys(cluster.members, keys | fill(cluster.members[0], 20, "keys"))
+    assert_recovered(cluster.members, keys | fill(cluster.members[0], 20, "keys"), only="key")
     cluster.write_anywhere("/later", "1")
     for member in cluster.members:
         harness.eventually(lambda: member.value("/v2") == "kept", SECONDS, "the v2 key")
@@ -414,11 +410,11 @@ def test_short_log_without_peers(start):
     keys, number = fill(member, 40), member.id()
     member.terminate()
     overwrite_log_end(member, bytes(4096), 12)
-    assert member.start().wait_exit() == 1 and "troubleshooting.md#damaged" in member.log()
+    assert member.start().wait_exit() == 1 and "troubleshooting.md#damaged" in member.current_log()
     assert "recover --from database" in harness.run([harness.OURS, "check", "--data-dir", member.data_dir]).stdout
     told = harness.run([harness.OURS, "recover", "--from", "database", "--data-dir", member.data_dir], check=True)
     examples.compare("recover-from-database", told.stdout + told.stderr, {examples.DATA_DIR: member.data_dir})
-    expect_keys([member.start().wait_ready()], keys | fill(member, 20, "keys"))
+    assert_recovered([member.start().wait_ready()], keys | fill(member, 20, "keys"), only="key")
     assert member.id() == number
 
 
@@ -439,8 +435,7 @@ def test_force_new_cluster_is_still_set(closing, restarted_by):
         assert survivor.wait_exit(SECONDS) == 1
         survivor.start()
     wait_for_log(survivor, REPAIRED)
-    expect_keys([survivor, joined], cluster.marks, "mark/")
-    assert len(survivor.members()) == 2
+    assert_recovered([survivor, joined], cluster.marks, only="mark/")
 
 
 def test_users_without_a_login(closing):
@@ -458,7 +453,7 @@ def test_users_without_a_login(closing):
     flip(member, "database", values[1])
     wait_for_log(member, REPAIRED, 2)
     assert "replaced the corrupted database with that of a peer" in member.log()
-    assert values[1] in run("ctl", "get", "--prefix", "mark/")
+    cluster.assert_recovered(user=("root", "secret"))
 
     # A stranger who asks for a database receives nothing, and cannot deliver one.
     cluster_id = rawhttp.request(harness.address_of(peer.peer), "GET", "/members").header("X-Etcd-Cluster-Id")
@@ -515,7 +510,7 @@ def test_outvoted_member(from_etcd):
     examples.compare("recover-from-peers", moved.stdout + moved.stderr, {examples.DATA_DIR: outvoted.data_dir})
     outvoted.start()
     harness.eventually(lambda: not reported(), SECONDS, "the end of the report")
-    expect_keys(cluster.members, keys)
+    assert_recovered(cluster.members, keys, only="key")
     assert not any(map(has_moved_files, cluster.members[1:]))
 
 
@@ -534,5 +529,5 @@ def test_sources_that_disagree(from_etcd, is_right_one_down):
         right.start().wait_ready()
         wait_for_log(third.start(), "the other members have different keys")
     wait_for_log(right, "no majority shows which member is right", 3)
-    expect_keys([right], keys)
+    assert_recovered([right], keys, only="key", down=[wrong, third])
     assert not has_moved_files(right)

@@ -9,6 +9,8 @@ import pytest
 
 import content
 import harness
+from damage import FilledCluster, fill
+from recovery import assert_recovered
 
 # Small, so that snapshots and log segments take part.
 SNAPSHOT_FLAGS = ["--snapshot-count", "100"]
@@ -39,12 +41,13 @@ def index_of(member):
 @pytest.mark.long_except("kill-log", "term-snapshot")
 def test_restart_keeps_everything(start, how, flags):
     member = start(flags=flags)
+    keys = fill(member, 2)
     before = filled(member, 350 if flags else 0)
     identity = member.members()
     index = index_of(member)
     for _ in range(2):
         stop(member, how)
-        member.start().wait_ready()
+        assert_recovered([member.start()], keys)
         assert content.picture(member) == before
         assert member.members() == identity
         assert index_of(member) >= index
@@ -63,7 +66,7 @@ def test_largest_values(start):
     refused = member.put("/larger", value + "x")
     assert refused.status == 400 and refused.json()["errorCode"] == 210
     stop(member, "kill")
-    member.start().wait_ready()
+    assert_recovered([member.start()], {})
     assert member.get("/large").json()["node"]["value"] == value
 
 
@@ -73,7 +76,7 @@ def test_history_survives(start):
     first = member.put("/h", "1").json()["node"]["modifiedIndex"]
     member.put("/h", "2")
     member.kill()
-    member.start().wait_ready()
+    assert_recovered([member.start()], {})
     for index, value in ((first, "1"), (first + 1, "2")):
         answer = member.get("/h", f"?wait=true&waitIndex={index}")
         assert answer.json()["node"]["value"] == value
@@ -87,7 +90,7 @@ def test_ttl_goes_on_while_down(start):
     kept = member.put("/down/long", "1", ttl="300").json()["node"]["expiration"]
     member.kill()
     time.sleep(1.5)
-    member.start().wait_ready()
+    assert_recovered([member.start()], {})
     harness.eventually(lambda: member.get("/down/brief").status == 404, 10, "expiry")
     assert member.get("/down/long").json()["node"]["expiration"] == kept
 
@@ -100,11 +103,12 @@ def test_separate_log_directory(start, tmp_path, is_link):
         disk.mkdir()
         wal.symlink_to(disk)
     member = start(flags=["--wal-dir", str(wal)])
+    keys = fill(member, 2)
     before = filled(member)
     assert any(name.endswith(".wal") for name in os.listdir(disk))
     assert wal.is_symlink() == is_link
     member.kill()
-    member.start().wait_ready()
+    assert_recovered([member.start()], keys)
     assert content.picture(member) == before
 
 
@@ -142,29 +146,31 @@ def test_two_on_one_directory(start):
 def test_takes_over_from_etcd(reference, start, how, flags):
     """A directory written by etcd 3.4 with the v2 API, killed or stopped cleanly."""
     member = start(binary=reference, flags=flags)
+    keys = fill(member, 2)
     before = filled(member, 350 if flags else 0)
     identity = member.members()
     stop(member, how)
     member.binary = harness.OURS
-    member.start().wait_ready()
+    assert_recovered([member.start()], keys)
     assert content.picture(member) == before
     assert member.members() == identity
     assert member.put("/after", "1").status == 201
     after = content.picture(member)
     member.kill()
-    member.start().wait_ready()
+    assert_recovered([member.start()], keys)
     assert content.picture(member) == after
 
 
 def test_takes_over_a_cluster(reference):
     """Three members of etcd 3.4, replaced one after the other on their own directories. The cluster
     serves all the time."""
-    with harness.Cluster(3, [reference] * 3) as cluster:
+    with FilledCluster(3, [reference] * 3) as cluster:
         content.fill(cluster.members[0].address)
         for member in cluster.members:
             member.terminate()
             member.binary = harness.OURS
-            member.start().wait_ready()
+            member.start()
+            assert_recovered(cluster.members, cluster.keys)
             cluster.write_anywhere(f"/rolled/{member.name}", "1")
         for member in cluster.members:
             for other in cluster.members:
@@ -175,6 +181,7 @@ def test_takes_over_a_cluster(reference):
 def test_copied_directory(start, tmp_path):
     """A copy of a running member's directory starts: what a file-system snapshot gives."""
     member = start()
+    keys = fill(member, 2)
     before = filled(member)
     copy = harness.Member(member.name, directory=str(tmp_path / "copy"))
     os.makedirs(copy.directory)
@@ -183,7 +190,7 @@ def test_copied_directory(start, tmp_path):
     copy.peer, copy.client = member.peer, member.client
     copy.initial_cluster = member.initial_cluster
     try:
-        copy.start().wait_ready()
+        assert_recovered([copy.start()], keys)
         assert content.picture(copy) == before
     finally:
         copy.close()

@@ -13,7 +13,7 @@ import pytest
 import examples
 import harness
 from harness import eventually
-from test_backup import content, listed, metric, restored
+from test_backup import assert_restored, content, listed, metric, restored
 from test_backup_drill import configuration, new_key, restore
 from test_backup_safety import put
 from test_diagnose import diagnose
@@ -86,7 +86,8 @@ def test_drill(closing, tmp_path):
     cluster.start()
     with Client(first.client) as client:
         assert int(client.value("count")) >= max(3, sum(each < promised for each in times))
-    assert content(first) == content(others[0]) == content(others[1]) and first.value("/v2key") == "value"
+    assert_restored(cluster.members, content(first))
+    assert {pair[:2] for pair in content(first)} > {pair[:2] for pair in expected} and first.value("/v2key") == "value"
 
 
 @pytest.mark.long
@@ -113,7 +114,7 @@ def test_one_member_among_etcd(closing, tmp_path):
     harness.run([ETCDUTL35, "snapshot", "restore", tmp_path / "out.db", "--data-dir", copy.data_dir,
                  "--name", copy.name, "--initial-cluster", copy.initial_cluster,
                  "--initial-advertise-peer-urls", copy.peer], check=True)
-    assert content(copy.start().wait_ready()) == expected
+    assert_restored([copy.start()], expected)
     with Client(copy.client) as client:
         assert client.call("AuthEnable").ok and client.call("Authenticate", name="root", password="plain-password").ok
 
@@ -149,7 +150,7 @@ def test_new_periods(start, closing, tmp_path):
     put(member, 5)
     await_archive(member)
     (other,) = {row[5] for row in listed(url)[0]} - {line}
-    assert content(restored(closing, url, "--line", line)) == before
-    assert content(restored(closing, url, "--line", other)) == content(member)
+    assert_restored([restored(closing, url, "--line", line)], before)
+    assert_restored([restored(closing, url, "--line", other)], content(member))
     harness.run([harness.OURS, "snapshot", "remove", url, "--line", line, "--yes"], check=True)
     assert not list(tmp_path.glob(f"backups/archive-{line}/*"))

@@ -16,6 +16,7 @@ import pytest
 import harness
 import rawhttp
 from harness import eventually
+from recovery import assert_recovered
 from v3_client import Client
 
 US = harness.OURS
@@ -32,6 +33,13 @@ def content(member, revision=0):
     with Client(member.client) as client:
         answer = client.get(b"\0", range_end=b"\0", revision=revision)
         return {(item.key, item.value, item.mod_revision) for item in answer.kvs}
+
+
+def assert_restored(members, expected):
+    """The members have recovered with this content, whose revisions are unchanged, too."""
+    assert_recovered(members, {key: value for key, value, _ in expected})
+    for member in members:
+        assert content(member) == expected
 
 
 def metric(member, name):
@@ -90,7 +98,7 @@ def test_directory(closing, tmp_path):
         keys = content(member)
         last = max((revision for _, _, revision in keys), default=1)
         assert last >= int(row[2])
-        assert keys == content(writer, last), row
+        assert_restored([member], content(writer, last))
         # It is written after the first v3 key; the first backup can be older than both.
         assert last <= 2 or member.get("/v2key").status == 200
         member.close()
@@ -106,9 +114,11 @@ def test_selection(start, closing, tmp_path):
     member.kill()
     backups = listed(url)[0]
     environment = {"HOME": str(tmp_path)}
-    with Client(restored(closing, url, "--at", backups[1][1]).client) as client:
+    copy = restored(closing, url, "--at", backups[1][1])
+    with Client(copy.client) as client:
         revision = client.get("key0").header.revision
         assert revision >= 10**9 + int(backups[1][2])
+    assert_recovered([copy], {})
     words = [US, "snapshot", "restore", url, "--data-dir", str(tmp_path / "new")]
 
     def refusal(*more):
@@ -144,6 +154,7 @@ def test_older_backup_after_a_restore(start, closing, tmp_path):
         assert revision(again) > seen + 10**8, words
         with Client(again.client) as client, client.watch("key0", start_revision=seen + 1) as stream:
             assert stream.next().compact_revision > seen
+        assert_recovered([again], {})
         again.close()
 
     # Several members may see different backups, so they are told one amount.
@@ -238,7 +249,6 @@ def test_s3(s3, start, closing, tmp_path):
     eventually(lambda: first not in [row[0] for row in listed(url, environment=environment)[0]],
                30, "the removal of the first backup")
     assert metric(member, "newest_size_bytes") > 10 << 20
-    expected = {(key, value) for key, value, _ in content(member)}
+    expected = content(member)
     member.kill()
-    copy = restored(closing, url, environment=environment)
-    assert {(key, value) for key, value, _ in content(copy)} == expected
+    assert_restored([restored(closing, url, environment=environment)], expected)

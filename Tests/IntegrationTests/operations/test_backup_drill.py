@@ -11,7 +11,7 @@ import pytest
 import examples
 import harness
 from harness import eventually
-from test_backup import US, content, listed, metric
+from test_backup import US, assert_restored, content, listed, metric
 from test_backup_safety import backing_up, put
 from test_diagnose import diagnose
 from v3_reference import ETCDUTL35, HAVE35, WHY35
@@ -62,7 +62,7 @@ def test_total_loss(closing, tmp_path):
         member.flags += ["--backup-interval", "1h"]
     cluster.start()
     for member in cluster.members:
-        eventually(lambda: f"snapshot restore --line {line} " in member.log(), 30, "the advice")
+        eventually(lambda: f"snapshot restore --line {line} " in member.current_log(), 30, "the advice")
     assert diagnose("--endpoints", first.client)["revision-went-back"]["severity"] == "problem"
     eventually(lambda: listed(url)[0][-1][5] != line, 30, "a backup of the empty cluster")
     assert "v3 keys:  5" in restore(first, "--dry-run", "--identity-file", key).stdout
@@ -79,9 +79,8 @@ def test_total_loss(closing, tmp_path):
         assert done.stdout.splitlines()[-1:] == printed.splitlines()[-1:], done
     for member in cluster.members:
         member.flags += ["--backup-interval", "1s"]
-    cluster.start()
+    assert_restored(cluster.start().members, expected)
     for member in cluster.members:
-        assert content(member) == expected
         eventually(lambda: metric(member, "other_lines") > 0, 30, "a look into the store")
         assert metric(member, "revision_went_back") == 0
     eventually(lambda: int(listed(url)[0][-1][2]) > 10**9, 30, "a backup of the restored cluster")
@@ -121,7 +120,7 @@ def test_keys(start, tmp_path, monkeypatch):
     # As if a restore had been killed after it moved the data aside.
     Path(member.data_dir, "member").rename(Path(member.data_dir, "before-restore-1"))
     Path(member.data_dir, "restore.part").touch()
-    assert member.start().wait_exit() == 1 and "a restore has not finished" in member.log()
+    assert member.start().wait_exit() == 1 and "a restore has not finished" in member.current_log()
 
     shutil.rmtree(member.data_dir)
     examples.run("backup-decrypt", {"backup.key": key, "plain.db": tmp_path / "plain", "BACKUP.db.age": path})
@@ -131,4 +130,4 @@ def test_keys(start, tmp_path, monkeypatch):
     harness.run([ETCDUTL35, "snapshot", "restore", tmp_path / "plain", "--data-dir", member.data_dir,
                  "--name", member.name, "--initial-cluster", member.initial_cluster,
                  "--initial-advertise-peer-urls", member.peer], check=True)
-    assert content(member.start().wait_ready()) == expected
+    assert_restored([member.start()], expected)

@@ -14,7 +14,8 @@ import pytest
 import examples
 import harness
 from harness import eventually
-from test_backup import US, content, listed, metric, restored
+from recovery import assert_recovered
+from test_backup import US, assert_restored, content, listed, metric, restored
 from test_diagnose import diagnose
 from test_full_disk import disk  # noqa: F401, a fixture
 from v3_client import Client
@@ -81,7 +82,7 @@ def test_empty_start(start, closing, url, tmp_path):
     line, = {row[5] for row in rows if row[0] in good}
     assert f"--line {line}" in rejection(url, tmp_path)
     assert "no backups of the line 0" in rejection(url, tmp_path, "--line", "0")
-    assert content(restored(closing, url, "--line", line)) == expected
+    assert_restored([restored(closing, url, "--line", line)], expected)
     places = {"file:///var/backups/etcd": url, "c6d2370f": line}
     examples.run("backup-remove-line", places, code=1)
     assert good <= names(url)
@@ -133,6 +134,7 @@ def test_return_to_the_past(start, url, tmp_path, how):
     await_backups(3, member)
     assert good <= names(url)
     assert metric(member, "revision_went_back") == (how == "older copy")
+    assert_recovered([member], {f"key{number}": "other" for number in range(20)})
 
 
 def lines(url):
@@ -154,6 +156,7 @@ def test_moved_member(start, closing, url, how):
     await_backups(1, moved)
     assert lines(url) == line
     eventually(lambda: not before & names(url), 30, "the retention")
+    assert_recovered([moved], {})
 
 
 @pytest.mark.parametrize("how", ["--force-new-cluster", "recover", pytest.param(
@@ -179,6 +182,7 @@ def test_renewed_line(start, url, tmp_path, how):
     member.start().wait_ready()
     eventually(lambda: not first & names(url), 30, "the retention of the new line")
     assert good <= names(url) and len(lines(url)) == 2
+    assert_recovered([member], {})
 
 
 @pytest.mark.long
@@ -220,7 +224,7 @@ def test_running_copy(start, closing, url):
     await_backups(2, member)
     assert good <= names(url) and metric(member, "lost_total") == 0
     copy = restored(closing, url, "--line", last_line(member))
-    assert content(copy) == content(member)
+    assert_restored([copy], content(member))
 
 
 @pytest.mark.long
@@ -239,6 +243,7 @@ def test_one_line_for_a_cluster(closing, url):
         member.flags = []
         member.start().wait_ready()
     await_backups(2, joined)
+    assert_recovered(cluster.members, {})
     joined.kill()
     assert not first & names(url)
     assert len({row[-1] for row in listed(url)[0]}) == 1
@@ -248,6 +253,7 @@ def test_one_line_for_a_cluster(closing, url):
     joined.start(extra=["--force-new-cluster"]).wait_ready()
     await_backups(3, joined)
     assert good <= names(url)
+    assert_recovered([joined], {})
 
 
 def test_full_disk(disk, closing):  # noqa: F811

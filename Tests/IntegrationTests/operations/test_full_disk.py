@@ -8,6 +8,8 @@ import subprocess
 import pytest
 
 import harness
+from damage import fill
+from recovery import assert_recovered
 from v3_client import Client
 
 # Room for four log segments of 64 MB; a member may have two of them reserved beforehand.
@@ -107,6 +109,7 @@ def test_single_member(disk):
     try:
         member.start().wait_ready()
         member.put("/before", "1")
+        keys = fill(member, 2)
         disk.fill()
         kept, answer = write_until_refused(member)
         refused = max(kept.values()) + 1
@@ -123,9 +126,10 @@ def test_single_member(disk):
         harness.eventually(lambda: member.put("/again", "1").status in (200, 201), 15,
                            "a write after space was freed")
         harness.eventually(lambda: all(health(member)), 15, "a healthy member")
+        assert_recovered([member], keys)
         check_kept(member, kept, refused)
         member.kill()
-        member.start().wait_ready()
+        assert_recovered([member.start()], keys)
         check_kept(member, kept, refused)
         assert member.value("/again") == "1"
     finally:
@@ -172,7 +176,9 @@ def test_one_of_three(disk):
         harness.eventually(lambda: not poor.is_leader(), 15, "leadership leaves the full member")
         assert "disk is full: transferring leadership" in poor.log()
         assert rich.put("/beside", "1").status in (200, 201)
+        keys = fill(rich, 2)
         disk.free()
         cluster.write_anywhere("/mark", "1")
         harness.eventually(lambda: poor.value("/mark") == "1", 60, "the full member catches up")
         assert poor.value(key, "?quorum=true") == value
+        assert_recovered(cluster.members, keys)

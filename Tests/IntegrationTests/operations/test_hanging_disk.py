@@ -9,6 +9,7 @@ import harness
 import rawhttp
 from disk_faults import delayed_syncs, lost, renewed_leases
 from harness import eventually
+from recovery import assert_recovered
 from v3_client import Client
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd's leader waits for its disk")
@@ -34,6 +35,7 @@ def test_every_connection_is_served(closing):
         eventually(lambda: b"stalled" in member.request("GET", "/readyz?verbose", timeout=PATIENCE).body,
                    PATIENCE, "the member reports the stall")
     eventually(lambda: clients[0].call("Put", key="key", timeout=PATIENCE).ok, PATIENCE, "a write")
+    assert_recovered([member], {"key": ""})
 
 
 def test_leader_gives_way(closing):
@@ -47,6 +49,7 @@ def test_leader_gives_way(closing):
         former = closing(Client(leader.client))
         read = eventually(lambda: former.call("Range", key="key", timeout=PATIENCE).response, PATIENCE, "a read")
         assert read.kvs[0].value == b"1"
+        assert_recovered(cluster.members, {"key": "1"})
 
 
 def test_slow_leader_gives_way(closing):

@@ -5,6 +5,7 @@ import os
 import pytest
 
 import harness
+from recovery import assert_recovered
 from v3_cases import op_put
 from v3_client import Client, done
 
@@ -13,6 +14,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no s
 # A few more than the changes after which the index is saved.
 KEYS = 102_400
 PER_TXN = 128
+CHANGED = {"key/000099": "v", "key/000100": None, "key/000300": "new"}
 
 
 def test_start_after_a_kill(start):
@@ -29,7 +31,7 @@ def test_start_after_a_kill(start):
         client.put("later", "v")
     member.kill()
     for _ in range(2):
-        member.start().wait_ready()
+        assert_recovered([member.start()], CHANGED)
         with Client(member.client) as client:
             assert client.get("key/", range_end=b"key0", count_only=True).count == KEYS - 100
             assert [kv.key for kv in client.get("key/000099", range_end=b"key/000201").kvs] == [
@@ -42,7 +44,7 @@ def test_start_after_a_kill(start):
     files = os.path.join(member.data_dir, "member/index")
     for name in os.listdir(files):
         os.unlink(os.path.join(files, name))
-    member.start().wait_ready()
+    assert_recovered([member.start()], CHANGED)
     with Client(member.client) as client:
         assert client.get("key/", range_end=b"key0", count_only=True).count == KEYS - 100
     assert member.log().count("restored saved key index") == 2

@@ -15,6 +15,7 @@ import tls_certs
 import tls_member
 import v3_content
 import v3_reference
+from recovery import assert_recovered
 from v3_client import Client, done
 from v3_reference import ETCD34, ETCD35, ETCDCTL35, ETCDUTL35
 
@@ -103,11 +104,11 @@ def test_restore(target, source, etcdutl, closing):
     assert outcome(US, "check", "--data-dir", member.data_dir)[0] == 0
     member.start().wait_ready()
     assert on(member, v3_content.picture) == source.picture
+    assert_recovered([member], v3_content.values(source.picture))
     on(member, lambda client: client.put("after", "1"))
     # etcd 3.5.1 can lose a write when it is killed, also in a directory that its own tool restored.
     member.terminate() if target == ETCD35 else member.kill()
-    member.start().wait_ready()
-    assert on(member, lambda client: client.value("after")) == b"1"
+    assert_recovered([member.start()], v3_content.values(source.picture) | {"after": "1"})
 
 
 def test_restore_equals(source, etcdutl, closing):
@@ -148,6 +149,7 @@ def test_restore_three(source, etcdutl, closing):
     pictures = [on(member, v3_content.picture) for member in members]
     assert pictures[0] == pictures[1] == pictures[2]
     assert pictures[0]["revision"] == source.picture["revision"] + 1
+    assert_recovered(members, v3_content.values(source.picture) | {"after": "1"})
 
 
 def test_bump_revision(source, etcdutl, closing):
@@ -173,6 +175,7 @@ def test_bump_revision(source, etcdutl, closing):
         member.kill()
         member.start().wait_ready()
         assert on(member, lambda c: c.get("after").header.revision) == raised + 1
+        assert_recovered([member], v3_content.values(source.picture) | {"after": "1"})
     assert hashes[0] == hashes[1]
 
 
@@ -244,6 +247,7 @@ def test_hashkv_and_defrag(binary, etcdutl, start):
     assert outcome(etcdutl, "hashkv", path, "-w", "json")[1] == text
     member.start().wait_ready()
     assert on(member, lambda client: client.hash_kv(revision)).hash == hashed.hash
+    assert_recovered([member], {"last": "", "bulk/0": None})
 
 
 def segments(member):
@@ -320,12 +324,12 @@ def test_lost_quorum(binary, etcdutl):
             shutil.rmtree(member.data_dir)
         # The settings are those it had before.
         survivor.start().wait_ready()
-        assert [member["name"] for member in survivor.members()] == [survivor.name]
         assert on(survivor, v3_content.picture) == before
+        assert_recovered([survivor], v3_content.values(before))
         on(survivor, lambda client: client.put("alone", "1"))
         added = cluster.add("new", binary, through=survivor)
         on(added, lambda client: client.put("together", "1"))
-        assert on(survivor, lambda client: client.value("together")) == b"1"
+        assert_recovered([survivor, added], v3_content.values(before) | {"alone": "1", "together": "1"})
         assert outcome(etcdutl, "check", "--data-dir", "/no/such")[0] == 1
 
 
@@ -342,9 +346,7 @@ def test_recovered_elsewhere(closing):
         assert code == 0, errors
         assert f"has peer URLs {moved}" in text
         survivor.peer = moved
-        survivor.start().wait_ready()
-        assert [member["peerURLs"] for member in survivor.members()] == [[moved]]
-        assert on(survivor, lambda client: client.value("key")) == b"value"
+        assert_recovered([survivor.start()], {"key": "value"})
 
 
 def save(member, path, *flags, endpoint=None, environment=None):
@@ -375,6 +377,7 @@ def test_save(binary, start, tmp_path, etcdutl):
         assert restore(ETCDUTL35, image, restored)[0] == 0
         restored.start().wait_ready()
         assert on(restored, v3_content.picture) == picture
+        assert_recovered([restored], v3_content.values(picture))
     finally:
         restored.close()
 

@@ -19,6 +19,7 @@ import pytest
 
 import documents
 import harness
+from recovery import assert_recovered
 from v3_client import Client, done, prefix_end
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has neither command")
@@ -113,6 +114,7 @@ def test_times_survive_a_restart_but_no_restore(start, tmp_path):
     shutil.copy(tmp_path / "times", f"{member.data_dir}/member")
     member.start().wait_ready()
     assert "time" not in history(member, "k")[-1]
+    assert_recovered([member], {"later": None})
 
 
 @pytest.mark.long

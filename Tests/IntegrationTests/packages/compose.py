@@ -113,6 +113,10 @@ class Compose:
     def wait_healthy(self, name):
         harness.eventually(lambda: self.is_healthy(name), harness.READY_SECONDS, f"the health of {name}", 0.3)
 
+    def members(self):
+        """Each service as a member that has its name, for assert_recovered."""
+        return [container.member(name=name, peer=f"http://{name}:2380") for name, container in self.containers.items()]
+
     @property
     def machine(self):
         """The network in which ports are published."""

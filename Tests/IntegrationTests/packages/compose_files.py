@@ -13,8 +13,11 @@ class Service:
     owner: int = 0
     # The content of V/settings.
     settings: str = ""
-    # For etcdctl.
-    login: tuple = ()
+    # The name and the password of root, if clients need them.
+    user: tuple = ()
+    # What the member list must show. The peer URL counts only without `data`.
+    name: str = "default"
+    peer: str = "http://localhost:2380"
 
 
 FLAGS = "--listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://etcd:2379"
@@ -32,24 +35,26 @@ SERVICES = {
         "--data-dir /etcd", "etcd"),
     "etcd's release notes": Service(
         f"-v V/data:/etcd-data IMAGE /usr/local/bin/etcd --name s1 --data-dir /etcd-data {FLAGS} "
-        "--logger zap --log-outputs stderr", "data"),
-    "OpenIM": Service(f"-v V/data:/etcd-data -e ETCD_NAME=s1 -e ETCD_DATA_DIR=/etcd-data {URLS} IMAGE", "data"),
+        "--logger zap --log-outputs stderr", "data", name="s1"),
+    "OpenIM": Service(
+        f"-v V/data:/etcd-data -e ETCD_NAME=s1 -e ETCD_DATA_DIR=/etcd-data {URLS} IMAGE", "data", name="s1"),
     "a compose file for Vitess": Service(f"-e ETCD_DATA_DIR=/etcd-data {URLS} IMAGE", None),
     "Patroni": Service(
         f"{URLS} -e ETCD_UNSUPPORTED_ARCH=arm64 -e ETCD_INITIAL_CLUSTER=etcd1=http://etcd:2380 IMAGE "
-        "etcd --name etcd1 --initial-advertise-peer-urls http://etcd:2380", None),
+        "etcd --name etcd1 --initial-advertise-peer-urls http://etcd:2380", None,
+        name="etcd1", peer="http://etcd:2380"),
     "APISIX for Arm": Service(
         f"--user 0 -v V/data:/etcd-data {OPEN} {URLS} -e ETCD_DATA_DIR=/etcd-data -e ETCD_ENABLE_V2=true IMAGE",
         "data"),
     "tutorial with the default directory": Service(f"-v V/data:/default.etcd {URLS} IMAGE", "data"),
     "tutorial with a relative directory": Service(
-        f"-v V/data:/data.etcd IMAGE etcd --name=etcd-00 --data-dir=data.etcd {FLAGS}", "data"),
+        f"-v V/data:/data.etcd IMAGE etcd --name=etcd-00 --data-dir=data.etcd {FLAGS}", "data", name="etcd-00"),
     "tutorial with a settings file": Service(
         "-v V/data:/var/etcd -v V/settings:/var/lib/etcd/conf/etcd.conf.yml IMAGE /usr/local/bin/etcd "
         "--config-file=/var/lib/etcd/conf/etcd.conf.yml", "data",
-        settings=f"name: etcd-s1\ndata-dir: /var/etcd\n{YAML}"),
+        settings=f"name: etcd-s1\ndata-dir: /var/etcd\n{YAML}", name="etcd-s1"),
     "tutorial with an unused volume": Service(
-        f"-v V/data:/etcd_data --entrypoint /usr/local/bin/etcd IMAGE --name=etcd-1 {FLAGS}", None),
+        f"-v V/data:/etcd_data --entrypoint /usr/local/bin/etcd IMAGE --name=etcd-1 {FLAGS}", None, name="etcd-1"),
 
     # Bitnami's image, and that of Milvus.
     "APISIX": Service(f"-v V/etcd:/bitnami/etcd {OPEN} {URLS} -e ETCD_ENABLE_V2=true IMAGE", "etcd/data", BITNAMI),
@@ -63,17 +68,17 @@ SERVICES = {
     "tutorial with a password": Service(
         "-v V/etcd:/bitnami/etcd -v V/settings:/opt/bitnami/etcd/conf/etcd.conf.yml "
         "-e ETCD_ROOT_PASSWORD=s3cret IMAGE", "etcd/data", BITNAMI, settings=f"bcrypt-cost: 4\n{YAML}",
-        login=("--user=root:s3cret",)),
+        user=("root", "s3cret")),
     "tutorial with ETCD_CONFIG_FILE": Service(
         f"-v V/data:/data -v V/settings:/opt/bitnami/etcd/conf/etcd.yml {OPEN} "
         "-e ETCD_CONFIG_FILE=/opt/bitnami/etcd/conf/etcd.yml IMAGE", "data", BITNAMI,
-        settings=f"name: etcd01\ndata-dir: /data\n{YAML}"),
+        settings=f"name: etcd01\ndata-dir: /data\n{YAML}", name="etcd01"),
     "bug report with a volume for the data only": Service(
         f"-v V/data:/bitnami/etcd/data {OPEN} IMAGE", "data", BITNAMI),
 
     # Variations of those.
     "newer etcd, without our entrypoint": Service(
-        f"-v V/etcd:/var/lib/etcd --entrypoint etcd IMAGE --name one {FLAGS}", "etcd/one.etcd"),
+        f"-v V/etcd:/var/lib/etcd --entrypoint etcd IMAGE --name one {FLAGS}", "etcd/one.etcd", name="one"),
     "older etcd, from a shell": Service(f"-v V/data:/default.etcd IMAGE sh -c 'exec etcd {FLAGS}'", "data"),
     "shared volume": Service(
         f"-v V:/data IMAGE --data-dir /data/etcd --wal-dir /data/etcd-wal {FLAGS} "

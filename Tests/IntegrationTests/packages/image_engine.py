@@ -15,6 +15,7 @@ import sys
 import tempfile
 
 import harness
+from remote import Remote
 
 # What engines leave to a container's root unless told otherwise.
 CAPABILITIES = ("audit_write chown dac_override fowner fsetid kill mknod net_bind_service net_raw "
@@ -61,6 +62,10 @@ class Network:
 
     def run(self, *words):
         return harness.run([*self.inside, *words])
+
+    def member(self, name, host):
+        """The member with the standard ports at this address, for assert_recovered."""
+        return Remote(self.holder.pid, name, f"http://{host}:2379", f"http://{host}:2380")
 
     def close(self):
         self.holder.kill()
@@ -185,6 +190,10 @@ class Container:
         """docker exec."""
         return harness.run(["nsenter", "-t", str(self.pid()), "--mount", "--pid", "--net",
                             *self.inside(*words)])
+
+    def member(self, **settings):
+        """The member in this container, for assert_recovered. The settings are those of Remote."""
+        return Remote(self.network.holder.pid, log=self.log, alive=lambda: self.engine.poll() is None, **settings)
 
     def is_healthy(self):
         return self.run("healthcheck").returncode == 0

@@ -9,6 +9,9 @@ import pytest
 import debian_root
 import documents
 import harness
+from recovery import assert_recovered
+from remote import Remote
+from v3_client import grpc
 
 ADDRESSES = {"infra0": "10.0.0.1", "infra1": "10.0.0.2", "infra2": "10.0.0.3", "infra3": "10.0.0.4",
              "alone": "10.0.0.5"}
@@ -17,9 +20,12 @@ ENVIRONMENT = BLOCKS["environment"]
 # The manual shows the outputs of Debian 11. Other releases of etcdctl, openssl and systemd print other texts.
 SHOWS_THIS_SYSTEM = debian_root.SUITE == "bullseye"
 # A change of the membership is refused until members have been connected for some seconds: whoever
-# types the commands repeats them.
+# types the commands repeats them. Any other error counts at once.
 PATIENCE = """etcdctl() {
-    for turn in $(seq 30); do command etcdctl "$@" && return; sleep 1; done; return 1
+    for turn in $(seq 30); do
+        command etcdctl "$@" 2>/tmp/refusal && return
+        cat /tmp/refusal >&2; grep -q 'unhealthy cluster' /tmp/refusal || break; sleep 1
+    done; return 1
 }
 """
 
@@ -31,8 +37,8 @@ class Machine:
             self.root = debian_root.make()
         except debian_root.NotPossible as reason:
             pytest.skip(str(reason))
-        holder = wire.networks[name].holder
-        if not self.root.boot(network=f"/proc/{holder.pid}/ns/net", hostname=name):
+        self.holder = wire.networks[name].holder
+        if not self.root.boot(network=f"/proc/{self.holder.pid}/ns/net", hostname=name):
             self.close()
             pytest.skip("systemd does not boot in systemd-nspawn here")
         shutil.copy(deb, self.file("/root"))
@@ -81,18 +87,20 @@ class Machine:
         """The member ends without a word, and nothing starts it again."""
         self.shell(f"kill -9 {self.pid()}; systemctl stop etcd-swift")
 
-    def wait_healthy(self, number=3):
-        """Every member of the cluster, as this machine sees it."""
-        said = []
-
-        def look():
-            done = self.attempt(ENVIRONMENT + "etcdctl endpoint health --cluster")
-            said.append(done.stdout + done.stderr)
-            return done.returncode == 0 and said[-1].count("is healthy") == number
-        try:
-            harness.eventually(look, 90, "health", pause=0.5)
-        except AssertionError:
-            raise AssertionError(f"{number} healthy members: {said[-1]}\n{self.log()}") from None
+    def assert_recovered_alone(self, writes, name="default"):
+        """Checks a single member with the default URLs."""
+        assert_recovered([Remote(self.holder.pid, name, log=self.log)], writes)
 
     def close(self):
         self.root.close()
+
+
+def assert_cluster_recovered(machines, writes):
+    """Checks the cluster of these machines, with the certificate that etcdctl uses on the first one."""
+    members = [Remote(each.holder.pid, each.name, f"https://{each.address}:2379", f"https://{each.address}:2380",
+                      log=each.log) for each in machines]
+    files = (machines[0].file(f"/etc/etcd-swift/tls/{name}").read_bytes()
+             for name in ("ca.crt", "member.key", "member.crt"))
+    assert_recovered(members, writes, tls=grpc.ssl_channel_credentials(*files))
+    harness.eventually(lambda: machines[0].attempt(ENVIRONMENT + "etcdctl endpoint health --cluster").returncode == 0,
+                       90, "health at the advertised URLs", pause=0.5)

@@ -20,12 +20,13 @@ import documents
 import harness
 import kubelet
 from kubelet import of_kind, pod_of
+from recovery import assert_recovered
 from test_archive import archiving, await_archive, now
 from test_backup import restored
 from test_image import image  # noqa: F401 (a fixture)
 import tls_certs
 import v3_reference
-from v3_client import Client
+from v3_client import Client, grpc
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the chart runs our program only")
 
@@ -34,6 +35,7 @@ IMAGE = "image.repository=registry.example.com/etcd-swift"
 RELEASE, NAMESPACE = "shop", "store"
 DOMAIN = "shop-etcd-headless.store.svc.cluster.local"
 PASSWORD = "s3cret"
+KEPT = {"kept": "value"}
 USERS = ["auth.existingSecret=root"]
 PEERS = "tls.peerSecret=peer"
 TLS = ["tls.clientSecret=client", PEERS]
@@ -439,7 +441,9 @@ def test_objects_return_after_a_restore_to_a_point_in_time(start, closing, tmp_p
     with Client(member.client) as client:
         assert client.call("Compact", revision=client.get("a").header.revision, physical=True).ok
     await_archive(member)
-    assert serve(restored(closing, url, "--at", moment)).list("api/v1", "configmaps") == before
+    copy = restored(closing, url, "--at", moment)
+    assert serve(copy).list("api/v1", "configmaps") == before
+    assert_recovered([copy], {})
 
 
 @pytest.mark.alone
@@ -613,13 +617,16 @@ def etcdctl(node, number, *words, as_root=False):
     return harness.eventually(attempt, 60, f"etcdctl {words[0]}", 0.5).stdout
 
 
-def voters(node, **options):
-    """Returns the ids by name, once each pod is a voter and there is no other member."""
-    def complete():
-        members = json.loads(etcdctl(node, 0, "member", "list", "-w", "json", **options))["members"]
-        found = {member["name"]: member["ID"] for member in members if not member.get("isLearner")}
-        return len(members) == len(found) == len(node.pods) and found
-    return harness.eventually(complete, 60, "a voter for each pod", 0.5)
+def recovered(node, writes, as_root=False, has_tls=False, peer_scheme="https", only=None):
+    """Asserts that all pods have recovered as one cluster. Returns the IDs of the members by name."""
+    files = (node.secrets["client"][key].encode() for key in ("ca.crt", "tls.key", "tls.crt"))
+    members = [pod.member(name=f"shop-etcd-{number}", address=node.addresses[number],
+                          client=f"{'https' if has_tls else 'http'}://{node.host(number)}:2379",
+                          peer=f"{peer_scheme}://{node.host(number)}:2380") for number, pod in node.pods.items()]
+    assert_recovered(members, writes, only=only, tls=grpc.ssl_channel_credentials(*files) if has_tls else None,
+                     user=("root", PASSWORD) if as_root else None)
+    listed = json.loads(etcdctl(node, 0, "member", "list", "-w", "json", as_root=as_root))["members"]
+    return {member["name"]: member["ID"] for member in listed}
 
 
 def age_key():
@@ -643,7 +650,7 @@ def other_pod(node, arguments, claims):
 def test_growth_and_rolling_update_under_writes(node):
     node.apply(render(PEERS))
     bring_up(node, 2, 0, 1)
-    first = voters(node)
+    first = recovered(node, {})
     endpoints = ",".join(f"{node.host(number)}:2379" for number in range(3))
     writer = node.run(other_pod(node, ["sh", "-c", f"""
         for n in $(seq 100000); do
@@ -652,7 +659,7 @@ def test_growth_and_rolling_update_under_writes(node):
         done"""], {}))
 
     def acknowledged():
-        return set(re.findall(r"(key-\d+) written", writer.log()))
+        return dict.fromkeys(re.findall(r"(key-\d+) written", writer.log()), "x")
 
     def wait_for_writes():
         before = len(acknowledged())
@@ -667,15 +674,12 @@ def test_growth_and_rolling_update_under_writes(node):
     wait_for_writes()
     node.apply(render(PEERS, "env.ETCD_MAX_TXN_OPS=256"))
     roll()
-    assert voters(node) == first
+    assert recovered(node, acknowledged()) == first
     # The controller starts the new pods together, and then updates the old ones.
     node.apply(render(PEERS, "replicaCount=5"))
     bring_up(node, 3, 4)
     roll()
-    assert voters(node).items() > first.items()
-    written = acknowledged()
-    for number in range(5):
-        assert written <= set(etcdctl(node, number, "get", "--prefix", "--keys-only", "key-").split())
+    assert recovered(node, acknowledged()).items() > first.items()
 
 
 @pytest.mark.long
@@ -698,13 +702,13 @@ def test_shrinking_and_growing_again(node):
         assert f"kubectl delete pod shop-etcd-{number}" in node.pods[number].log()
         node.delete(number)
     node.apply(one)
+    recovered(node, KEPT, as_root=True, has_tls=True)
     etcdctl(node, 0, "put", "alone", "value", as_root=True)
     # The claims have the files of the removed members.
     assert node.run_hook(three)[0] == 0
     node.apply(three)
     bring_up(node, 1, 2)
-    assert len(voters(node, as_root=True)) == 3
-    assert etcdctl(node, 2, "get", "--keys-only", "--prefix", "", as_root=True).split() == ["alone", "kept"]
+    assert len(recovered(node, KEPT | {"alone": "value"}, as_root=True, has_tls=True, only="")) == 3
     assert [*node.claim("data-shop-etcd-2").glob("data/member/damaged/*/snap/db")]
 
 
@@ -720,18 +724,18 @@ def test_scaling_without_hook(node, tmp_path):
     node.apply(three)
     bring_up(node, 0, 1, 2)
     etcdctl(node, 0, "put", "kept", "value")
-    members = voters(node)
+    members = recovered(node, KEPT)
     for number in (2, 1):
         etcdctl(node, 0, "member", "remove", f"{members[f'shop-etcd-{number}']:x}")
         assert node.pods[number].engine.wait(60) == 3
     node.apply(one)
     for number in (2, 1):
         node.delete(number)
+    recovered(node, KEPT)
     etcdctl(node, 0, "put", "alone", "value")
     node.apply(three)
     bring_up(node, 1, 2)
-    assert len(voters(node)) == 3
-    assert etcdctl(node, 2, "get", "--keys-only", "--prefix", "").split() == ["alone", "kept"]
+    assert len(recovered(node, KEPT | {"alone": "value"}, only="")) == 3
 
 
 @pytest.mark.long
@@ -759,9 +763,8 @@ def test_two_lost_volumes(node):
     bring_up(node, 1)
     for number in (0, 2):
         node.wait_for(number, "readiness")
-    assert len(voters(node)) == 3
+    assert len(recovered(node, KEPT | {"message": "hello"})) == 3
     in_pod(node, "helm-members")
-    assert etcdctl(node, 0, "get", "kept") == "kept\nvalue\n"
 
 
 @pytest.mark.parametrize("certificates", ["false", "true"], ids=["password", "client certificates"])
@@ -770,13 +773,12 @@ def test_deleted_volume_with_tls_and_users(node, certificates):
     node.apply(render(*TLS, *USERS, f"tls.requireClientCertificates={certificates}"))
     bring_up(node, 0, 1, 2)
     etcdctl(node, 0, "put", "kept", "value", as_root=True)
-    before = voters(node, as_root=True)
+    before = recovered(node, KEPT, as_root=True, has_tls=True)
     assert node.delete(0) == 0
     node.delete_claim(0)
     bring_up(node, 0)
-    after = voters(node, as_root=True)
+    after = recovered(node, KEPT, as_root=True, has_tls=True)
     assert [name for name in before if before[name] != after[name]] == ["shop-etcd-0"]
-    assert etcdctl(node, 0, "get", "kept", as_root=True) == "kept\nvalue\n"
 
     def is_refused():
         done = node.pods[0].run("etcdctl", "get", "kept")
@@ -810,7 +812,7 @@ def test_restore_and_restart_of_all_pods(node):
         assert node.run(job["spec"]["template"]).engine.wait(300) == 0
     node.apply(render(PEERS, *BACKUPS))
     bring_up(node, 0, 1, 2)
-    before = voters(node)
+    before = recovered(node, KEPT)
 
     for number in range(3):
         assert node.delete(number) == 0
@@ -819,7 +821,7 @@ def test_restore_and_restart_of_all_pods(node):
     node.wait_for(0, "liveness")
     assert not node.passes(0, "readiness")
     bring_up(node, 1, 2)
-    assert voters(node) == before
+    assert recovered(node, KEPT) == before
     read = json.loads(etcdctl(node, 0, "get", "kept", "-w", "json"))
     assert read["count"] == 1 and read["header"]["revision"] > 1_000_000_000
 
@@ -842,10 +844,9 @@ def test_volumes_of_bitnami(node):
         node.start(number, pod)
         node.publish()
     etcdctl(node, 0, "put", "kept", "value")
-    before = voters(node)
+    before = recovered(node, KEPT, peer_scheme="http")
     succeeded(node.pods[0].run("sh", "-c", f"echo {PASSWORD} | enable-users"))
     for number in range(3):
         node.delete(number)
     bring_up(node, 0, 1, 2)
-    assert voters(node, as_root=True) == before
-    assert etcdctl(node, 2, "get", "kept", as_root=True) == "kept\nvalue\n"
+    assert recovered(node, KEPT, as_root=True, peer_scheme="http") == before

@@ -11,6 +11,8 @@ import harness
 import image_engine
 import test_packages
 import tutorial
+from recovery import assert_recovered
+from remote import Remote
 from terminal import Terminal, plain
 
 pytestmark = pytest.mark.skipif(
@@ -73,6 +75,11 @@ def test_chinese_tutorial(closing, tmp_path, tmp_path_factory):
                 assert shown == "", "the tutorial does not show it"
         else:
             (tmp_path / mark).write_text(text)
+    # These checks follow the blocks, because they raise the revisions that the tutorial shows.
+    writes, pid = {"/config/db/host": "10.0.0.7", "/config/db/port": "3306"}, network.holder.pid
+    assert_recovered([Remote(pid), network.member("infra1", "127.0.0.2")], writes,
+                     down=[network.member("infra2", "127.0.0.3")])
+    assert_recovered([Remote(pid, client="http://127.0.0.4:2379")], writes)
     assert "followed" in first.run(FOLLOWING)
     assert tutorial.ERRORS == list(MISTAKES)
     for error, commands in MISTAKES.items():

@@ -16,8 +16,11 @@ import pytest
 import debian_root
 import harness
 import test_packages
+from recovery import assert_recovered
+from remote import Remote
 from tls_certs import Authority
 from tls_member import etcdctl
+from v3_client import grpc
 
 pytestmark = [pytest.mark.long,
               pytest.mark.skipif(harness.TESTING_REFERENCE, reason="packages are made of our program only")]
@@ -87,6 +90,11 @@ class HostMember(harness.Member):
             assert self.alive(), f"{self.log_tail()}\n{''.join(self.journal.entries[-9:])}"
             return self.tool("healthcheck", "--endpoints", self.client, *CREDENTIALS).returncode == 0
         harness.eventually(is_healthy, harness.READY_SECONDS, f"{self.name} healthy")
+
+    def remote(self):
+        """This machine does not know the member's host name."""
+        return Remote(os.getpid(), self.name, self.client, self.peer, NAMES[self.name],
+                      lambda: "\n".join(self.journal.entries), self.alive)
 
     def tool(self, *words, program=None):
         """A subcommand of the packaged program."""
@@ -159,10 +167,15 @@ def members(tmp_path_factory, tls):
         yield made
 
 
+def credentials(tls):
+    return grpc.ssl_channel_credentials(
+        *(pathlib.Path(path).read_bytes() for path in (tls["ca"], tls["pair"].key, tls["pair"].cert)))
+
+
 def test_a_cluster_by_names(members, tls):
-    first, _, third, _ = members
+    first = members[0]
     assert etcdctl(first.reachable, "put", "key", "from the first", **tls).returncode == 0
-    assert "from the first" in etcdctl(third.reachable, "get", "key", **tls).stdout
+    assert_recovered([member.remote() for member in members[:3]], {"key": "from the first"}, tls=credentials(tls))
     for member in members[:3]:
         told = "\n".join(member.journal.entries)
         assert '{"level":"info"' in told and "PRIORITY=6" in told
@@ -182,7 +195,7 @@ def test_snapshot_and_restore(members, tls):
     assert restored.returncode == 0, restored.stderr
     fourth.begin([fourth])
     fourth.wait_healthy()
-    assert "in the snapshot" in etcdctl(fourth.reachable, "get", "kept", **tls).stdout
+    assert_recovered([fourth.remote()], {"kept": "in the snapshot"}, tls=credentials(tls))
 
 
 def test_allocator():

@@ -18,6 +18,7 @@ import debian_mirror
 import documents
 import harness
 import image_engine
+from recovery import assert_recovered
 from test_packages import build, checksum
 import tutorial
 import v3_reference
@@ -122,6 +123,9 @@ def test_three_members(docker, network, tmp_path):
         '{"peerURLs":["http://127.0.0.3:2380"]}').stdout, 20, "a member add")
     containers.append(start("variables", 2, 3, "existing"))
     containers[2].wait_healthy()
+    members = [network.member(name, host) for name, host in hosts.items()]
+    assert_recovered(members, {})
+    assert containers[0].run("etcdctl", "put", "kept", "1").stdout == "OK\n"
     network.run("curl", "-s", "http://127.0.0.1:2379/v2/keys/message", "-XPUT", "-d", "value=x")
     for host in hosts.values():
         answer = network.run("curl", "-s", f"http://{host}:2379/v2/keys/message?quorum=true")
@@ -140,6 +144,7 @@ def test_three_members(docker, network, tmp_path):
     assert "closed etcd server" in containers[1].log()
     # A container that is started again finds its data.
     start("flags", 1, 2, "new").wait_healthy()
+    assert_recovered(members, {"kept": "1"})
     assert '"value":"x"' in network.run(
         "curl", "-s", "http://127.0.0.2:2379/v2/keys/message").stdout
 
@@ -151,17 +156,20 @@ def test_example_of_the_manual(docker, tmp_path):
     container.wait_healthy()
     check = documents.NAMED["docker-check"].commands.replace("docker exec etcd ", "")
     documents.assert_shows("docker-check", container.run("sh", "-ec", "exec 2>&1\n" + check).stdout)
+    assert_recovered([container.member()], {"message": "Hello world"})
 
 
 def test_chinese_tutorial(image, docker, network, tmp_path):
     start, copy = tutorial.NAMED["docker"].split("\ndocker cp etcd:")
     volume = tmp_path / "volume"
     volume.mkdir()
-    docker(start.replace("/srv/etcd", str(volume))).wait_healthy()
+    container = docker(start.replace("/srv/etcd", str(volume)))
+    container.wait_healthy()
     # On the host, the programs belong below /usr/local.
     copy = f"cp {image.root}{copy.replace(' /usr/local/bin', f' {tmp_path}')}"
     assert harness.run(["sh", "-ec", copy]).returncode == 0
     assert network.run(str(tmp_path / "etcdctl"), "put", "message", "hello").stdout == "OK\n"
+    assert_recovered([container.member()], {"message": "hello"})
 
 
 # Options, and the user that the engine gives the container, who owns its volume.
@@ -185,8 +193,9 @@ def test_hardened(docker, network, tmp_path):
         host = f"127.0.0.{number}"
         containers[host] = docker(line.format(
             name=name, host=host, cluster=f"{name}=http://{host}:2380", state="new"))
-    for (host, container), (_, owner) in zip(containers.items(), HARDENED.values()):
+    for (host, container), (name, (_, owner)) in zip(containers.items(), HARDENED.items()):
         container.wait_healthy()
+        assert_recovered([network.member(name, host)], {})
         assert user(container) == owner, container.log()
         put = network.run("curl", "-s", f"http://{host}:2379/v2/keys/a", "-XPUT", "-d", "value=x")
         assert '"value":"x"' in put.stdout
@@ -216,9 +225,10 @@ def test_other_commands(docker):
 
 @pytest.fixture(scope="module")
 def data_of_etcd(tmp_path_factory):
-    """The directory `member` of an etcd with the key `old`."""
+    """The directory `member` of an etcd with the key `old`. The file `peer` beside it has its peer URL."""
     place = tmp_path_factory.mktemp("etcd") / "member"
     old = harness.single(binary=v3_reference.ETCD35)
+    place.with_name("peer").write_text(old.peer)
     try:
         assert harness.run([harness.OURS, "ctl", f"--endpoints={old.client}", "put", "old", "1"]).stdout == "OK\n"
         old.terminate()
@@ -248,12 +258,10 @@ def try_service(image, service, data_of_etcd, volumes):
         return {path: (path.stat().st_uid, path.stat().st_mode) for path in [volumes, *volumes.rglob("*")]}
 
     before, network = owners(), image_engine.Network()
-
-    def etcdctl(*words):
-        # Not at 127.0.0.1, as clients in other containers.
-        done = network.run(harness.OURS, "ctl", "--endpoints=127.0.0.2:2379", *service.login, *words)
-        assert done.returncode == 0, done.stderr
-        return done.stdout.split()
+    peer = data_of_etcd.with_name("peer").read_text() if service.data else service.peer
+    # Clients in other containers do not connect to 127.0.0.1.
+    client = "http://127.0.0.2:2379"
+    login = ["--user", ":".join(service.user)] if service.user else []
 
     try:
         for key, expected in [("new", ["old"]), ("newer", ["new", "old"])] if service.data else [("new", [])]:
@@ -263,8 +271,10 @@ def try_service(image, service, data_of_etcd, volumes):
                     "curl", "-sf", "http://127.0.0.2:2379/health").returncode == 0, 60, "the start", 0.2)
                 if key == "new":
                     container.wait_healthy()
-                assert etcdctl("get", "--prefix", "--keys-only", "") == expected
-                etcdctl("put", key, "1")
+                assert_recovered([container.member(name=service.name, client=client, peer=peer)],
+                                 dict.fromkeys(expected, "1"), only="", user=service.user)
+                put = network.run(harness.OURS, "ctl", "--endpoints", client, *login, "put", key, "1")
+                assert put.returncode == 0, put.stderr
                 if "file:///" in line:
                     harness.eventually(lambda: [*volumes.glob("backups/*.db")], 60, "a backup")
                 assert container.stop() == 0
@@ -312,6 +322,8 @@ def test_compose(image, closing, tmp_path):
         container.wait_healthy()
         assert user(container) == 2379
         assert '"auto-compaction-mode":"quota"' in container.log()
+    assert_recovered(machine.members(), {})
+    assert machine.containers["infra0"].run("etcdctl", "put", "kept", "1").stdout == "OK\n"
     put = machine.machine.run("curl", "-s", f"{urls[0]}/v2/keys/message", "-XPUT", "-d", "value=x")
     assert '"value":"x"' in put.stdout, put
     for url in urls:
@@ -334,6 +346,7 @@ def test_compose(image, closing, tmp_path):
     machine.up()
     for name in machine.services:
         machine.wait_healthy(name)
+    assert_recovered(machine.members(), {"kept": "1"})
     for url in urls:
         harness.eventually(lambda: '"value":"x"' in machine.machine.run(
             "curl", "-s", f"{url}/v2/keys/message?quorum=true").stdout, 60, f"the key at {url}", 0.3)
@@ -376,5 +389,6 @@ def test_compose_for_bitnami(image, closing, tmp_path):
         assert "s3cret" not in container.log()
         for file in ("cmdline", "environ"):
             assert b"s3cret" not in pathlib.Path(f"/proc/{container.pid()}/{file}").read_bytes()
+    assert_recovered(machine.members(), {"a": "1"}, user=("root", "s3cret"))
     for name in names:
         assert (tmp_path / name / "data/member/wal").is_dir(), f"no data in volume {name}"

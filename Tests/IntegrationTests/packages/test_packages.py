@@ -15,6 +15,8 @@ import pytest
 import debian_mirror
 import debian_root
 import harness
+from recovery import assert_recovered
+from remote import Remote
 
 pytestmark = pytest.mark.skipif(
     harness.TESTING_REFERENCE, reason="packages are made of our program only")
@@ -221,6 +223,7 @@ def test_life_of_a_package(root, deb, newer_deb):
     unit = (debian_root.SystemdUnit if is_booted else debian_root.UnitDouble)
     client = f"http://127.0.0.1:{harness.free_port()}"
     peer = f"http://127.0.0.1:{harness.free_port()}"
+    member = Remote(root.leader or os.getpid(), "packaged", client, peer)
 
     def value(key):
         return root.run("curl", "-s", f"{client}/v2/keys/{key}").stdout
@@ -243,6 +246,7 @@ def test_life_of_a_package(root, deb, newer_deb):
              check=True)
     root.run("env", "ETCDCTL_API=3", "etcdctl", "--endpoints", client, "put", "kept", "too",
              check=True)
+    assert_recovered([member], {"kept": "too"})
     root.run("etcd-swift", "healthcheck", "--endpoints", client, check=True)
     # By the name of etcd's tool.
     assert "etcdutl version: 3.7" in root.run("/usr/lib/etcd-swift/etcdutl", "version").stdout
@@ -274,6 +278,7 @@ def test_life_of_a_package(root, deb, newer_deb):
         root.run("kill", "-9", str(first), check=True)
         harness.eventually(lambda: service.is_active() and service.pid() not in (0, first), 40,
                            "a start after a crash")
+        assert_recovered([member], {"kept": "too"})
         root.run("systemctl", "enable", "etcd-swift", check=True)
         first = service.pid()
 
@@ -287,6 +292,7 @@ def test_life_of_a_package(root, deb, newer_deb):
     else:
         service.start()
     assert '"value":"through upgrades"' in value("kept")
+    assert_recovered([member], {"kept": "too"})
     assert root.file(CONF).read_text() == configured
 
     # Removed: the data stays, for whoever installs it again.
@@ -299,6 +305,7 @@ def test_life_of_a_package(root, deb, newer_deb):
     install(root, deb)
     service.start()
     assert '"value":"through upgrades"' in value("kept")
+    assert_recovered([member], {"kept": "too"})
 
     # Purged: nothing is left.
     if not is_booted:
@@ -360,6 +367,7 @@ def test_life_of_an_rpm(root, tmp_path_factory):
     root.run("rpm", "--nodeps", "--force", "-U", "/root/package.rpm", check=True)
     harness.eventually(lambda: service.is_active() and service.pid() not in (0, before), 40,
                        "a restart by the upgrade")
+    assert_recovered([Remote(root.leader)], {})
     assert "ProtectClock=yes" in root.run("systemctl", "show", "etcd-swift").stdout
     root.run("rpm", "-e", "etcd-swift", check=True)
     assert not service.is_active()

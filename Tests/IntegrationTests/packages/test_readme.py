@@ -10,6 +10,8 @@ import pytest
 import documents
 import harness
 import image_engine
+from recovery import assert_recovered
+from remote import Remote
 from terminal import Terminal, plain
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the README is about our program only")
@@ -40,6 +42,7 @@ def terminal(closing, tmp_path):
         opened = closing(Terminal(network, tmp_path, name))
         opened.run("export HOME=$PWD PATH=$PWD/bin:$PATH")
         return opened
+    open_terminal.network = network
     return open_terminal
 
 
@@ -70,6 +73,9 @@ def test_first_five_minutes(terminal, tmp_path):
         assert "<!doctype html>" in second.run(f"curl {url}").lower(), url
     # A busy machine adds warnings after the first finding.
     documents.assert_shows("diagnose-member-down", second.run("etcd-swift diagnose").split("\n\n")[0])
+    *running, stopped = (terminal.network.member(f"infra{n}", f"127.0.0.1{n}") for n in (1, 2, 3))
+    assert_recovered(running, {"message": "Hello cluster"}, down=[stopped])
+    assert_recovered([Remote(terminal.network.holder.pid)], {})
 
 
 @pytest.fixture

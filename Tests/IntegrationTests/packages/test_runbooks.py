@@ -16,7 +16,7 @@ import harness
 import image_engine
 import test_packages
 import tutorial
-from machine import ADDRESSES, BLOCKS, ENVIRONMENT, Machine
+from machine import ADDRESSES, BLOCKS, ENVIRONMENT, Machine, assert_cluster_recovered
 
 pytestmark = pytest.mark.skipif(
     harness.TESTING_REFERENCE, reason="packages are made of our program only")
@@ -74,7 +74,7 @@ def machines(set_up):
         each.do("configure")
     for each in three:
         assert "configuration: no problems" in each.do("start")
-    three[0].wait_healthy()
+    assert_cluster_recovered(three, {})
     return three
 
 
@@ -99,6 +99,11 @@ def everything(machine):
     """All keys with what belongs to them, from the machine's own member."""
     found = machine.ask(f"{only(machine)} etcdctl get --prefix '' --write-out=json")
     return {kv["key"]: kv for kv in json.loads(found).get("kvs", [])}
+
+
+def values(machine):
+    """The values of all keys, as the writes that a runbook must keep."""
+    return {base64.b64decode(key): base64.b64decode(kv.get("value", "")) for key, kv in everything(machine).items()}
 
 
 def only(machine):
@@ -152,6 +157,7 @@ def test_one_machine(alone):
     for block in ("audit-enable", "audit-check", "audit-rotate"):
         alone.do_alone(block)
     harness.eventually(alone.file("/var/log/etcd-swift/audit.log").exists, 20, "a new audit log")
+    alone.assert_recovered_alone({"message": "Hello world"})
 
 
 # Settings and unit of the package etcd of CentOS 7, whose program has the version that Debian 11 has.
@@ -202,11 +208,15 @@ def test_the_distributions_etcd_and_back(alone, distribution):
                   "take-over", "migration-check", "migration-version"]:
         alone.do_alone(block)
     assert state() == before.replace("/usr/bin/etcd", "/usr/bin/etcd-swift")
+    # Debian's unit names the member after its machine.
+    name = alone.name if distribution == "Debian" else "default"
+    alone.assert_recovered_alone({"old": "v3"}, name)
     put("new")
     held = state()
     alone.do_alone("give-back")
     alone.do_alone("rollback-check")
     assert state() == held.replace("/usr/bin/etcd-swift", "/usr/bin/etcd")
+    alone.assert_recovered_alone({"old": "v3", "new": "v3"}, name)
 
 
 @pytest.mark.long
@@ -216,6 +226,7 @@ def test_without_a_package(alone, tmp_path_factory):
     alone.shell(BLOCKS["unpack"])
     alone.shell(BLOCKS["service"])
     alone.do_alone("install-tarball-check")
+    alone.assert_recovered_alone({})
     assert alone.shell("readlink /proc/$(systemctl show -p MainPID --value etcd-swift)/exe") == (
         "/usr/local/bin/etcd\n")
 
@@ -232,6 +243,7 @@ def test_form_a_cluster(machines):
 
 @pytest.mark.long
 def test_rotate_certificates(machines):
+    writes = values(machines[0])
     before = [served_certificate(m) for m in machines]
     # The authority is a new one too; both are trusted meanwhile, as the manual says.
     machines[0].do("authority")
@@ -246,19 +258,20 @@ def test_rotate_certificates(machines):
     for machine in machines:
         machine.do("rotate-verify")
         machine.do("rotate")
-    machines[0].wait_healthy()
+    assert_cluster_recovered(machines, writes)
     machines[0].do("tls-expiry")
     assert all(a != b for a, b in zip(before, [served_certificate(m) for m in machines]))
     for machine in machines:
         for name in names:
             machine.file(f"/etc/etcd-swift/tls/{name}").write_text(new[name])
         machine.shell("systemctl reload etcd-swift")
-    machines[0].wait_healthy()
+    assert_cluster_recovered(machines, writes)
 
 
 @pytest.mark.long
 def test_add_a_member(machines, set_up):
     machines[0].ask("etcdctl put before-the-fourth 4")
+    writes = values(machines[0])
     fourth = set_up("infra3")
     fourth.do("install")
     assert FOUNDERS in BLOCKS["certificates"]
@@ -266,25 +279,26 @@ def test_add_a_member(machines, set_up):
     copy_certificate(machines[0], fourth)
     fourth.do("configure")
     fourth.do("join")
-    machines[0].wait_healthy(4)
+    assert_cluster_recovered([*machines, fourth], writes)
     machines[0].do("members-added")
     assert everything(fourth) == everything(machines[0])
     # It goes as it came: one of three again.
     attempts = machines[0].do("remove", about="infra3", patience=True, as_shown=False)
     documents.assert_shows("remove", attempts.splitlines()[-1])
     harness.eventually(lambda: "removed" in fourth.log(), 60, "the removed member says so")
-    machines[0].wait_healthy()
+    assert_cluster_recovered(machines, writes)
 
 
 @pytest.mark.long
 def test_replace_a_member(machines):
     machines[0].ask("etcdctl put before-the-loss 1")
+    writes = values(machines[0])
     lost = machines[2]
     lost.pull_the_plug()
     lost.do("configure")
     lost.do("replace")
     lost.do("join")
-    machines[0].wait_healthy()
+    assert_cluster_recovered(machines, writes)
     machines[0].do("members-replaced")
     assert everything(lost) == everything(machines[0])
 
@@ -306,18 +320,17 @@ def test_upgrade(machines, deb, tmp_path):
         writer.wait_for_more()
     finally:
         kept = writer.stop()
-    machines[0].wait_healthy()
+    assert_cluster_recovered(machines, {f"writer/{number}": number for number in kept})
     machines[0].do("upgrade-check")
     assert [m.file(CONF).read_text() for m in machines] == settings
-    found = machines[1].ask("etcdctl get --prefix writer/ --print-value-only").split()
-    assert set(kept) <= set(found), "acknowledged, and lost"
 
 
 @pytest.mark.long
 def test_database_over_its_quota(machines):
+    writes = values(machines[0])
     for machine in machines:
         machine.shell(f"echo '{SMALL_QUOTA}' >> {CONF}; systemctl restart etcd-swift")
-    machines[0].wait_healthy()
+    assert_cluster_recovered(machines, writes)
     machines[0].ask("""
         head -c 1000000 /dev/zero | tr '\\0' x > ~/value
         for n in $(seq 20); do etcdctl put filler < ~/value || exit 0; done; exit 1""")
@@ -330,11 +343,13 @@ def test_database_over_its_quota(machines):
     harness.eventually(lambda: not machines[0].ask("etcdctl alarm list"), 60, "the end of all alarms", pause=1)
     machines[0].do("quota-check")
     machines[0].do("defrag")
+    writes[b"message"] = b"again"
+    assert_cluster_recovered(machines, writes)
     # What follows is not about space.
     machines[0].ask("etcdctl del filler")
     for machine in machines:
         machine.shell(f"sed -i '/^{SMALL_QUOTA}$/d' {CONF}; systemctl restart etcd-swift")
-    machines[0].wait_healthy()
+    assert_cluster_recovered(machines, writes)
 
 
 @pytest.mark.long
@@ -351,12 +366,14 @@ def test_corruption_alarm(machines):
     assert len(hashes) == 1, "nothing is wrong with these three"
     machines[0].do("corrupt-end")
     machines[0].ask("etcdctl put message 'Hello again'")
+    assert_cluster_recovered(machines, {"message": "Hello again"})
 
 
 @pytest.mark.long
 def test_full_disk(machines):
     full, other = machines[2], machines[0]
     other.ask("etcdctl put message 'before it was full'")
+    writes = values(other)
     full.shell(f"""systemctl stop etcd-swift
         mv {DATA}/member ~/aside
         mount -t tmpfs -o size={SMALL_DISK_MIB}m,mode=700 tmpfs {DATA}
@@ -364,7 +381,7 @@ def test_full_disk(machines):
         chown etcd-swift: {DATA}
         head -c {FORGOTTEN_MIB}M /dev/zero > {DATA}/forgotten.db
         systemctl start etcd-swift""")
-    other.wait_healthy()
+    assert_cluster_recovered(machines, writes)
     # What fails while leadership leaves the full member is not acknowledged, and no harm.
     other.ask(f"""head -c 1000000 /dev/zero | tr '\\0' x > ~/value
         export {only(other)}
@@ -385,9 +402,9 @@ def test_full_disk(machines):
     full.shell(f"rm {outside[0]}")
     harness.eventually(lambda: put("accepted-later").returncode == 0, 60, "a write", pause=0.5)
     assert full.pid() == before, "it has gone on by itself"
-    other.wait_healthy()
+    writes |= {b"accepted": b"beside-the-full", b"accepted-later": b"through-the-full"}
+    assert_cluster_recovered(machines, writes)
     harness.eventually(lambda: everything(full) == everything(other), 60, "what it has missed")
-    assert "beside-the-full" in full.ask(f"{only(full)} etcdctl get accepted")
     # Back to the machine's own disk, without the history that no client needs.
     other.ask("etcdctl del filler")
     full.shell(f"""systemctl stop etcd-swift
@@ -395,14 +412,14 @@ def test_full_disk(machines):
         umount {DATA}
         mv ~/aside {DATA}/member
         systemctl start etcd-swift""")
-    other.wait_healthy()
+    assert_cluster_recovered(machines, writes)
     assert everything(full) == everything(other)
 
 
 @pytest.mark.long
 def test_back_up_and_restore(machines):
     machines[0].ask("etcdctl put kept 'in the backup'")
-    before = everything(machines[0])
+    before, writes = everything(machines[0]), values(machines[0])
     machines[0].do("backup")
     assert "TOTAL KEYS" in machines[0].do("backup-status")
     copy_to_all(machines, "backup.db")
@@ -414,7 +431,7 @@ def test_back_up_and_restore(machines):
     assert machines[0].attempt("systemctl is-active etcd-swift").stdout == "inactive\n"
     for machine in machines:
         machine.do("restore")
-    machines[0].wait_healthy()
+    assert_cluster_recovered(machines, writes)
     assert f'"Count" : {len(before)}\n' in machines[0].do("restore-check")
     for machine in machines:
         assert everything(machine) == before
@@ -433,15 +450,15 @@ def test_scheduled_backups(alone):
     alone.shell(f"rm -r {DATA}\n" + BLOCKS["restore-scheduled"].replace(" --identity-file backup.key", ""))
     assert alone.shell(f"find {DATA} ! -user etcd-swift") == ""
     alone.do_alone("restore-start-all")
-    harness.eventually(lambda: alone.attempt("etcd-swift healthcheck").returncode == 0, 60, "the start")
+    alone.assert_recovered_alone({"kept": "in the backup"})
     assert "is temporary" not in alone.log(400)
-    assert "in the backup" in alone.shell("etcd-swift ctl get kept")
+    alone.shell("etcd-swift healthcheck")
 
 
 @pytest.mark.long
 def test_lost_quorum(machines):
     machines[0].ask("etcdctl put before-the-loss-of-two 2")
-    before = everything(machines[0])
+    before, writes = everything(machines[0]), values(machines[0])
     for lost in machines[1:]:
         lost.pull_the_plug()
         lost.shell(f"rm -rf {DATA}/member")
@@ -449,10 +466,11 @@ def test_lost_quorum(machines):
     assert alone.returncode != 0, "one of three decides nothing"
     assert f"{DATA} has no problems" in machines[0].do("recover-look")
     assert "is the only member of its cluster" in machines[0].do("recover")
+    assert_cluster_recovered(machines[:1], writes)
     for number, back in enumerate(machines[1:], 2):
         back.do("configure")
         back.do("join")
-        machines[0].wait_healthy(number)
+        assert_cluster_recovered(machines[:number], writes)
     now = everything(machines[0])
     assert everything(machines[1]) == now and everything(machines[2]) == now
     # What had no answer may have taken effect: the tool keeps it.

@@ -84,8 +84,9 @@ def restore(member, backup, *flags):
 
 
 def wait_for_log(member, text, count=1):
-    harness.eventually(lambda: member.log().count(text) >= count or not member.alive(), SECONDS, text, 0.2)
-    assert member.log().count(text) >= count, member.log_tail()
+    """Waits until the member's last process has logged the text so many times."""
+    harness.eventually(lambda: member.current_log().count(text) >= count or not member.alive(), SECONDS, text, 0.2)
+    assert member.current_log().count(text) >= count, member.log_tail()
 
 
 def fill(member, count, prefix="key"):
@@ -96,11 +97,12 @@ def fill(member, count, prefix="key"):
     return keys
 
 
-def expect_keys(members, keys, prefix="key"):
-    for member in members:
-        member.wait_ready(SECONDS)
-        found = harness.eventually(lambda: (found := read(member, prefix)) is not None and [found], SECONDS, "a read")
-        assert found == [keys], member.name
+class FilledCluster(harness.Cluster):
+    """A cluster that has acknowledged the writes `keys`."""
+
+    def start(self):
+        self.keys = fill(super().start().members[0], 2)
+        return self
 
 
 def has_moved_files(member):
@@ -110,10 +112,12 @@ def has_moved_files(member):
 def last_entry(member, text):
     """Waits for a line of the log with this text, and returns the fields of the last one."""
     wait_for_log(member, text)
-    return json.loads([line for line in member.log().splitlines() if text in line][-1])
+    return json.loads([line for line in member.current_log().splitlines() if text in line][-1])
 
 
 def move_leader(member):
     """Waits until the member is behind its leader, and runs the command that it names."""
+    assert getattr(member, "advised", None) is not member.process, "the advice must work the first time"
+    member.advised = member.process
     command = last_entry(member, " move-leader ")["reason"].rpartition("run: etcdctl ")[2]
     harness.run([harness.OURS, "ctl", *command.split()], check=True)

@@ -14,6 +14,7 @@ import urllib.request
 
 import harness
 from harness import REFERENCE, free_port, run
+from recovery import assert_recovered
 
 DNSMASQ = "/usr/sbin/dnsmasq"
 
@@ -29,15 +30,14 @@ class Seeker(harness.Member):
         return words[:words.index("--initial-cluster")]
 
 
-def form(members):
+def form(members, by_dns=False):
     """Starts all, waits until all serve, and checks that they are one cluster."""
-    for member in members:
+    for number, member in enumerate(members):
         member.start()
-    for member in members:
-        member.wait_ready(others=members)
-    names = sorted(m.name for m in members)
-    for member in members:
-        assert sorted(m["name"] for m in member.members()) == names
+        if by_dns:
+            # The cluster lists the host names of service_records.
+            member.peer = member.peer.replace("127.0.0.1", f"m{number}.example.test")
+    assert_recovered(members, {})
     written = members[0].put("/formed", "yes")
     assert written.status in (200, 201), written
     for member in members:

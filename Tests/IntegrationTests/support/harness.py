@@ -301,6 +301,10 @@ class Member:
         with open(self.log_path, errors="replace") as log:
             return log.read()
 
+    def current_log(self):
+        """What the last process has logged. An earlier process may have had the same complaint."""
+        return ("\n" + self.log()).rpartition("\n--- ")[2].partition("\n")[2]
+
     def log_tail(self, lines=LOG_TAIL_LINES):
         return "\n".join(self.log().splitlines()[-lines:])
 

@@ -19,6 +19,8 @@ PROBE_TTL = 60
 FAILURES_PER_TERM = 3
 # After such a failure, the member must pass so many attempts in a row.
 PASSES_AFTER_FAILURE = 5
+# The pause after a failure grows by this time with each failure in the same term.
+PAUSE_SECONDS = 1
 
 
 class NotServing(AssertionError):
@@ -32,15 +34,15 @@ class NotServing(AssertionError):
 class _Connection(Client):
     """A client whose calls raise NotServing. They do not wait until a second connection has more luck."""
 
-    def __init__(self, url, tls, metadata, seconds=CALL_SECONDS):
-        super().__init__(url, tls=tls)
+    def __init__(self, url, tls, metadata, seconds=CALL_SECONDS, options=()):
+        super().__init__(url, options, tls)
         self.url, self.metadata, self.seconds = url, list(metadata), seconds
 
     def require(self, operation, condition, problem):
         if not condition:
             raise NotServing(self.url, operation, problem)
 
-    def ask(self, operation, name, allowed=None, **fields):
+    def ask(self, operation, name, allowed=None, /, **fields):
         """Returns the response of a unary call, or None after an error that contains the text `allowed`."""
         method = METHODS[name]
         call = self.channel.unary_unary(method.path, None, method.response.FromString)
@@ -64,7 +66,7 @@ def _new_lease_id():
     return secrets.randbits(62) + 1
 
 
-def check_service(url, tls=None, metadata=(), seconds=CALL_SECONDS, lease=None):
+def check_service(url, tls=None, metadata=(), seconds=CALL_SECONDS, lease=None, options=()):
     """Makes one attempt on a new gRPC connection: a lease grant, a put, a linearizable read, a watch and a
     keep-alive, with `seconds` for each. Raises NotServing, which names the first operation that fails.
 
@@ -72,7 +74,7 @@ def check_service(url, tls=None, metadata=(), seconds=CALL_SECONDS, lease=None):
     the lease and the key end after PROBE_TTL seconds, or with the next attempt that has the same ID `lease`."""
     lease = lease or _new_lease_id()
     key, value = f"{PROBE_PREFIX}{lease:x}", secrets.token_hex(8).encode()
-    with _Connection(url, tls, metadata, seconds) as client:
+    with _Connection(url, tls, metadata, seconds, options) as client:
         try:
             client.ask("lease grant", "LeaseGrant", "lease already exists", ID=lease, TTL=PROBE_TTL)
             with client.open("Watch", {"create_request": {"key": key}}) as watch:
@@ -97,7 +99,7 @@ def check_service(url, tls=None, metadata=(), seconds=CALL_SECONDS, lease=None):
 def assert_recovered(members, writes, *, only=None, down=(), learners=(), tls=None, metadata=(), user=None,
                      seconds=SECONDS):
     """Waits until each member is up, and asserts that it passes check_service, lists exactly the expected
-    members, and has the writes. Each voter raises the revision by at least two.
+    members, and has the writes. Its health endpoints must agree. Each voter raises the revision by at least two.
 
     - `members` are the running members, and `down` those that are listed but need not serve.
     - `writes` maps keys to their acknowledged values. The value None means that the key must not exist.
@@ -140,31 +142,37 @@ class _Check:
                     failures.append(self.term)
                     if failures.count(self.term) > FAILURES_PER_TERM:
                         self.fail(f"has failed {len(failures)} attempts", problem, was_healthy)
-                    time.sleep(failures.count(self.term))
+                    time.sleep(PAUSE_SECONDS * failures.count(self.term))
             passes = 0 if problem else passes + 1
             if problem:
                 if time.monotonic() > deadline:
                     self.fail(f"has not recovered within {seconds} s", problem, was_healthy)
                 time.sleep(0.1)
+        for path in () if self.is_learner else ("/health", "/readyz"):
+            harness.eventually(lambda: self.claims_health(path) is not False, SECONDS,
+                               f"{self.member.name} serves, so {path} must pass")
 
     def attempt(self):
         """Returns what the member still has to catch up with, or None. A voter's lost write fails at once."""
         metadata = list(self.metadata)
         if self.user:
-            with _Connection(self.url(self.issuer), self.tls, ()) as client:
+            with self.route(self.issuer) as route, _Connection(metadata=(), **route) as client:
                 answer = client.ask("authentication", "Authenticate", name=self.user[0], password=self.user[1])
                 metadata.append(("token", answer.token))
-        with _Connection(self.url(self.member), self.tls, metadata) as client:
+        with self.route(self.member) as route, _Connection(metadata=metadata, **route) as client:
             wrong = self.wrong_keys(client)
             if self.is_learner:
                 return wrong
             assert not wrong, f"{self.member.name} {wrong}"
-            if wrong := self.wrong_members(client):
-                return wrong
-        check_service(self.url(self.member), self.tls, metadata, lease=self.lease)
+            return self.wrong_members(client) or check_service(metadata=metadata, lease=self.lease, **route)
 
-    def url(self, member):
-        return getattr(member, "secure", member.client) if self.tls else member.client
+    @contextlib.contextmanager
+    def route(self, member):
+        """Yields the arguments of a connection. A member in another network has a tunnel (packages/remote.py)."""
+        url = getattr(member, "secure", member.client) if self.tls else member.client
+        options = [("grpc.ssl_target_name_override", harness.address_of(url)[0])] if self.tls else []
+        with member.tunnel() if hasattr(member, "tunnel") else contextlib.nullcontext(url) as entrance:
+            yield {"url": entrance, "tls": self.tls, "options": options}
 
     def wrong_keys(self, client):
         def read(key, end):
@@ -191,11 +199,17 @@ class _Check:
         return f"lists {listed} instead of {expected}" if listed != expected else None
 
     def claims_health(self, path="/health"):
-        with contextlib.suppress(OSError, ValueError, IndexError):
-            return self.member.request("GET", path, timeout=5).status == 200
+        """Returns None if the member has no such endpoint without TLS."""
+        if self.member.client.startswith("https:"):
+            return None
+        try:
+            status = self.member.request("GET", path, timeout=5).status
+        except (OSError, ValueError):
+            return False
+        return None if status == 404 else status == 200
 
     def fail(self, verdict, problem, was_healthy):
-        claims = {"its log": "ready to serve" in self.member.log().rpartition("\n--- ")[2],
+        claims = {"its log": "ready to serve" in self.member.current_log(),
                   "/health": was_healthy, "/readyz": self.claims_health("/readyz")}
         if sources := ", ".join(source for source, claim in claims.items() if claim):
             verdict = f"claims to be ready ({sources}), but {verdict}"

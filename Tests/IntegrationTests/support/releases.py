@@ -10,7 +10,7 @@ import threading
 
 import harness
 import v3_reference
-from v3_client import Client, done
+from v3_client import Client
 
 
 @dataclasses.dataclass(frozen=True)
@@ -153,10 +153,6 @@ class Writes:
         wanted = len(self.acknowledged) + count
         harness.eventually(lambda: len(self.acknowledged) >= wanted, 60, "writes")
 
-    def check(self, member):
-        """Compares the keys on the member with the acknowledged writes."""
-        acknowledged = set(self.acknowledged)
-        with Client(member.client) as client:
-            present = {kv.key.decode() for kv in done(client.call(
-                "Range", key="writes/", range_end="writes0", keys_only=True)).kvs}
-        assert acknowledged <= present, sorted(acknowledged - present)
+    def values(self):
+        """Returns the values of the writes that are acknowledged by now, by their keys."""
+        return {key: str(int(key.removeprefix("writes/"))) for key in list(self.acknowledged)}

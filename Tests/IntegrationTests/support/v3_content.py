@@ -70,3 +70,8 @@ def picture(client, serializable=False):
             "keys": [kv.SerializeToString() for kv in answer.kvs],
             "hash": hashed.hash, "compacted": hashed.compact_revision,
             "leases": leases, "attached": attached}
+
+
+def values(pictured):
+    """Returns the values of a picture by their keys."""
+    return {kv.key: kv.value for kv in map(v3_messages.MESSAGE["KeyValue"].FromString, pictured["keys"])}

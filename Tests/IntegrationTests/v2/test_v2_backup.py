@@ -7,6 +7,7 @@ import threading
 import pytest
 
 import harness
+from recovery import assert_recovered
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd's server has no client")
 
@@ -18,8 +19,9 @@ def backup(member, directory, *flags):
 
 def restored(directory):
     """The keys below /k in a new cluster that starts from a copy."""
-    with contextlib.closing(harness.Member("infra0", directory=str(directory))) as copy:
-        copy.start(extra=["--force-new-cluster"]).wait_ready()
+    copy = harness.Member("infra0", directory=str(directory))
+    with contextlib.closing(copy):
+        assert_recovered([copy.start(extra=["--force-new-cluster"])], {})
         harness.eventually(lambda: copy.put("/new", "1").status == 201, 30, "a write to the copy")
         return {node["key"]: node["value"] for node in copy.get("/k").json()["node"]["nodes"]}
 

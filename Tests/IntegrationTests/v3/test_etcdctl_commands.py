@@ -21,6 +21,7 @@ import harness  # noqa: E402
 import recordings  # noqa: E402
 import v3_reference  # noqa: E402
 from ctl_scripts import AUTH, KV, KV35, LEASES, STATE, TXNS, commands  # noqa: E402
+from recovery import assert_recovered  # noqa: E402
 from v3_client import Client, done  # noqa: E402
 from v3_ctl import Ctl, read_lines, stop  # noqa: E402
 from v3_twins import Twins  # noqa: E402
@@ -330,9 +331,7 @@ def test_v2_backup(program, tmp_path):
             copy.start(extra=["--force-new-cluster"]).wait_ready()
             assert copy.value("/last") == "14"
             assert copy.cluster_version() == member_version
-            assert [m["peerURLs"] for m in copy.members()] == [[copy.peer]]
-            with Client(copy.client) as client:
-                assert client.value("key") == (b"kept" if flags else None)
+            assert_recovered([copy], {"key": "kept" if flags else None})
             copy.kill()
 
 

@@ -10,7 +10,8 @@ import harness
 import v3_content
 import v3_reference
 from leadership import make_leader
-from v3_client import Client, done
+from recovery import assert_recovered
+from v3_client import Client
 from v3_reference import ETCD34, ETCD35, ETCDCTL34, ETCDCTL35, ETCDUTL35
 
 US = harness.OURS
@@ -63,10 +64,10 @@ def test_save_and_restore(source, target, saver, restorer, tmp_path, closing):
     second = closing(restored(restorer, image, target, tmp_path / "data"))
     second.start().wait_ready()
     assert on(second, v3_content.picture) == before
+    assert_recovered([second], v3_content.values(before))
     on(second, lambda client: client.put("after", "1"))
     second.kill()
-    second.start().wait_ready()
-    assert on(second, lambda client: client.value("after")) == b"1"
+    assert_recovered([second.start()], v3_content.values(before) | {"after": "1"})
 
 
 def take_over(binaries):
@@ -79,6 +80,7 @@ def take_over(binaries):
             with Client(member.client) as client:
                 if step:
                     assert v3_content.picture(client) == before, f"step {step}: {binary}"
+                    assert_recovered([member], v3_content.values(before))
                 v3_content.fill(client, seed=step + 1, count=120)
                 before = v3_content.picture(client)
             if step % 2:
@@ -173,7 +175,7 @@ def test_one_killed(cluster):
         on(other, lambda c, n=number: v3_content.bulk(c, 60, f"killed/{n}/"))
         victim.start().wait_ready()
         assert on(victim, lambda c, n=number: c.prefix(f"killed/{n}/")).count == 60
-    agree(cluster)
+    assert_recovered(cluster.members, v3_content.values(agree(cluster)))
 
 
 @pytest.mark.parametrize("old, new", [(ETCD35, US), (US, ETCD35)],
@@ -183,12 +185,14 @@ def test_replaced_one_by_one(old, new):
     """Every member of a cluster is replaced by one of the other kind while data is kept."""
     with harness.Cluster(3, [old] * 3) as cluster:
         on(cluster.members[0], v3_content.fill)
+        keys = v3_content.values(agree(cluster))
         for number, member in enumerate(list(cluster.members)):
             assert cluster.remove(member).status == 204
             member.close()
             cluster.members.remove(member)
             late = cluster.add(f"late{number}", new)
             on(late, lambda c, n=number: c.put(f"joined/{n}", "1"))
+            assert_recovered(cluster.members, keys)
             agree(cluster)
         assert all(member.binary == new for member in cluster.members)
 
@@ -219,5 +223,5 @@ def test_snapshot_transfer(sender, receiver):
         late.kill()
         late.start().wait_ready()
         assert on(late, v3_content.picture) == wanted
-        on(late, lambda c: done(c.call("Put", key="last", value="1")))
+        assert_recovered(three.members, v3_content.values(wanted))
         agree(three)
