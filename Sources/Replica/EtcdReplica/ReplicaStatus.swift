@@ -305,8 +305,9 @@ package final class ReplicaStatus: Sendable {
         slowDiskValue.store(slowDiskMilliseconds, ordering: .relaxed)
     }
 
-    func publish(partingTerm: Term) {
-        partingTermValue.max(partingTerm.rawValue, ordering: .releasing)
+    func publish(partingTerm term: Term) {
+        // `Atomic.max` of Swift 6.3 would compare the values as signed numbers.
+        partingTermValue.store(max(term, partingTerm).rawValue, ordering: .releasing)
     }
 
     func publish(hasLostEntries: Bool) {

@@ -363,6 +363,13 @@ struct LeaderChoiceTests {
         }
     }
 
+    @Test("a stop gives up this term and all later ones")
+    func partingTerm() {
+        #expect(bench.status.partingTerm == 0)
+        bench.settle([.stopping])
+        #expect(bench.status.partingTerm > bench.status.term.next)
+    }
+
     // MARK: membership
 
     private static let removal = ConfChange(id: 7, kind: .removeNode, node: 1)
