@@ -185,7 +185,6 @@ struct StartPlanTests {
             try backend.commit()
             backend.close()
             try change(directory.database) { $0.firstRange(of: value.prefix(16))?.lowerBound }
-            part = .database
         }
         let found = #expect(throws: BootstrapError.self) { try open() }?.corruption
         #expect(found?.evidence == (flip == .nothing ? .mismatch : .unreadable))

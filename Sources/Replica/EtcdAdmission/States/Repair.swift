@@ -110,7 +110,6 @@ struct Repair: AdmissionState {
         if isAlone, !rebuilds { throw failure }
         try checkPermitted(local)
         if rebuilds, let lack = local.files.lackOfRoom() {
-            try round.ask(.reportState)
             return wait(Self.loginMilliseconds, .corrupted, lack)
         }
         if rebuilds {

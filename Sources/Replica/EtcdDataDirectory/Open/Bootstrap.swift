@@ -206,7 +206,10 @@ package enum Bootstrap {
                 return log.contents
             }
         } catch var error {
-            if let mismatch = error as? StorageMismatch {
+            // An interrupted rebuild explains why the database is too old.
+            if let mismatch = error as? StorageMismatch,
+                RepairFiles(directory, in: fileSystem).record.phase != .rebuilding
+            {
                 examined?.close()
                 error = mismatch.verifyingChecksums(
                     of: directory, in: fileSystem, invalidEnd: examined?.contents.invalidEnd)

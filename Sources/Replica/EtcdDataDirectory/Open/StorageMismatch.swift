@@ -32,12 +32,10 @@ package struct StorageMismatch: Error, Sendable, CustomStringConvertible {
         if let problem = Self.problem(ofWAL: directory.wal, in: files) {
             return corrupted(.log, problem)
         }
-        if let problem = Self.problem(ofDatabase: path, in: files) {
-            return corrupted(.database, problem)
-        }
-        // A startup gets past these two by itself, so they do not change what must be replaced.
+        // The replacement of either part also ends these problems.
         let problem =
-            invalidEnd?.description ?? Self.problem(ofSnapshots: directory.snapshots, in: files)
+            invalidEnd?.description ?? Self.problem(ofDatabase: path, in: files)
+            ?? Self.problem(ofSnapshots: directory.snapshots, in: files)
         return problem.map { corrupted(part, $0) } ?? self
     }
 
