@@ -19,8 +19,8 @@ package final class DirectoryLock: Sendable {
 
     private let descriptor: CInt
 
-    /// Claims the directory, without waiting. If the system has no such locks, as before Linux
-    /// 3.15, the claim succeeds and excludes nobody.
+    /// Claims the directory, without waiting. If it cannot be opened, or if the system has no such
+    /// locks, as before Linux 3.15, the claim succeeds and excludes nobody.
     package init(_ path: String) throws(InUse) {
         descriptor = open(path, O_RDONLY | O_CLOEXEC)
         // A directory can only have shared locks. So take one, and then look for a second one. Of
@@ -38,7 +38,8 @@ package final class DirectoryLock: Sendable {
     /// be opened are skipped.
     package static func checkUnlocked(_ paths: [String]) throws(InUse) {
         for path in paths {
-            let file = open(path, O_RDWR | O_CLOEXEC)
+            // Network file systems reject exclusive locks on read-only descriptors.
+            let file = open(path, (access(path, W_OK) == 0 ? O_RDWR : O_RDONLY) | O_CLOEXEC)
             if file < 0 { continue }
             defer { close(file) }
             if hasOtherRecordLock(file)

@@ -9,7 +9,7 @@ import EtcdNet
 package import Logging
 package import Systemd
 
-/// The bound sockets for peers, clients and metrics, which do not accept connections yet.
+/// The bound sockets for peers, clients and metrics, before they have listeners.
 package struct ReservedPorts: Sendable {
     package struct Port: Sendable {
         let socket: BoundSocket

@@ -24,6 +24,8 @@ struct QuorumRecovery {
     /// Removes all other members from the cluster, and commits the whole WAL. Returns the lines of
     /// a report.
     func run() throws(ToolError) -> [String] {
+        let lock = try directory.claim()
+        defer { withExtendedLifetime(lock) {} }
         let survey = try DataDirectoryInspection(directory)
         if !survey.canStart {
             throw ToolError(CheckCommand.text(survey) + "Nothing was changed.")
@@ -53,7 +55,8 @@ struct QuorumRecovery {
     /// Makes a WAL that has lost its last entries continue after the database's last entry. Returns
     /// the lines of a report.
     func continueFromDatabase() throws(ToolError) -> [String] {
-        // Throws if a member is using the directory.
+        let lock = try directory.claim()
+        defer { withExtendedLifetime(lock) {} }
         _ = try DataDirectoryInspection(directory)
         do {
             let index = try Bootstrap.continueWAL(of: directory, in: PosixFileSystem())
@@ -75,6 +78,8 @@ struct QuorumRecovery {
     func returnToPeers(ifRemoved: Bool) throws(ToolError) -> [String] {
         let repair = RepairFiles(directory, in: PosixFileSystem())
         if ifRemoved, !repair.record.wasRemoved { return [] }
+        let lock = try directory.claim()
+        defer { withExtendedLifetime(lock) {} }
         _ = try DataDirectoryInspection(directory)
         do {
             try repair.giveUp(

@@ -74,6 +74,15 @@ def test_new_process_before_the_old_one_ends(closing, start, reference, program)
     assert_recovered([new], keys)
 
 
+def test_recover_beside_a_member_without_open_files(closing):
+    """The same lock keeps a waiting member from starting in the middle of the command."""
+    member = closing(harness.Cluster(flags=["--initial-cluster-state=auto"])).members[0]
+    wait_for_log(member.start(), '"situation":"no-majority"')
+    for source in ("log", "database", "peers"):
+        result = harness.run([harness.OURS, "recover", "--from", source, "--data-dir", member.data_dir])
+        assert result.returncode == 1 and "in use by another process" in result.stderr
+
+
 def test_flock_of_a_script(start):
     member = start()
     keys = fill(member, 3)

@@ -45,7 +45,8 @@ package enum DirectoryAccess {
             }
             let probe = "\(directory.root)/.touch"
             try files.open(probe, .replace, permissions: 0o600).close()
-            try files.remove(probe)
+            // Another process that starts on this directory may have deleted it already.
+            try? files.remove(probe)
         } catch {
             throw BootstrapError("cannot access data directory \(directory.root)", cause: error)
         }

@@ -49,6 +49,7 @@ extension Round {
             return .enter(.corrupted(Repair(failure, in: self)))
         } catch let failure as BootstrapError where failure.situation == .locked {
             // etcd or a tool has just locked a file. The restart closes the other files, and waits.
+            local.logger.warning("cannot lock the files", metadata: ["error": "\(failure)"])
             return .stop(.repaired)
         }
     }

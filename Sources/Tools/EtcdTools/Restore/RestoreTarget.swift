@@ -100,13 +100,7 @@ final class RestoreTarget {
 
     /// Throws if a member or another restore uses the data directory, or if its data must stay.
     private func checkUnused() throws {
-        // A member of ours locks the directory even before it has data. etcd locks only its files.
-        do {
-            if lock == nil { lock = try DirectoryLock(directory.root) }
-            try DirectoryLock.checkUnlocked(directory.lockableFiles(in: files))
-        } catch {
-            throw ToolError("\(error): \(ToolError.stopAdvice)")
-        }
+        lock = try directory.claim(held: lock)
         if policy == .needsNoMember, try hasData() {
             throw ToolError(
                 "the member in \(directory.root) has data; to keep it in a subdirectory and "
