@@ -4,8 +4,8 @@ Other tests follow advice within seconds, so they never see the periodic actions
 follows the advice of the log or of troubleshooting.md once, and restarts the waiting process only if the advice
 says so.
 
-The cases mostly sleep, so run them side by side, as with `-n 16`. ETCD_SWIFT_WAIT_SECONDS sets another length of
-the wait."""
+The cases mostly sleep, so run them side by side, as with `-n 16`. A debug build needs more CPU time, so use `-n 4`
+for it on two cores. ETCD_SWIFT_WAIT_SECONDS sets another length of the wait."""
 
 import contextlib
 import json
