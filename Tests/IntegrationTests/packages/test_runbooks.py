@@ -209,7 +209,7 @@ def test_the_distributions_etcd_and_back(alone, distribution):
         alone.do_alone(block)
     assert state() == before.replace("/usr/bin/etcd", "/usr/bin/etcd-swift")
     # Debian's unit names the member after its machine.
-    name = alone.name if distribution == "Debian" else "default"
+    name = alone.shell("uname -n").strip() if distribution == "Debian" else "default"
     alone.assert_recovered_alone({"old": "v3"}, name)
     put("new")
     held = state()
@@ -343,7 +343,7 @@ def test_database_over_its_quota(machines):
     harness.eventually(lambda: not machines[0].ask("etcdctl alarm list"), 60, "the end of all alarms", pause=1)
     machines[0].do("quota-check")
     machines[0].do("defrag")
-    writes[b"message"] = b"again"
+    writes[b"message"] = b"hello"
     assert_cluster_recovered(machines, writes)
     # What follows is not about space.
     machines[0].ask("etcdctl del filler")
