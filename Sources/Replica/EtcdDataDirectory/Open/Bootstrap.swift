@@ -35,7 +35,8 @@ package struct DataDirectory: Sendable, Hashable {
     /// Returns the paths of the files that members and tools lock while they use them.
     package func lockableFiles(in files: any FileSystem) -> [String] {
         let databases = ((try? files.list(snapshots)) ?? []).filter { $0.hasSuffix("db") }
-        return databases.map { "\(snapshots)/\($0)" } + ((try? WAL.segments(through: .max, in: wal, fileSystem: files)) ?? [])
+        let segments = (try? WAL.segments(through: .max, in: wal, fileSystem: files)) ?? []
+        return databases.map { "\(snapshots)/\($0)" } + segments
     }
 }
 
