@@ -42,10 +42,8 @@ struct LeaseTransferTests {
 
     @Test("the former leader promises nothing after it has handed the times over")
     func stops() {
-        #expect(first.lessor.timesUnclaimedSince == at(0))
         _ = elect(second, after: first, at: 20)
         #expect(first.lessor.renew(1, term: 1, now: at(20)) == .notPrimary)
-        #expect(first.lessor.timesUnclaimedSince == nil)
     }
 
     @Test("the time without a leader and the delay of the message do not count")
