@@ -92,7 +92,8 @@ def test_boot_without_volumes(closing, reference, first_program):
     roll_back(second)
     assert_recovered([second.start(), first], keys, only="key", down=[third])
     wait_for_log(third, "restarting the process")
-    wait_for_log(third, KEEPS_FILES, 2)
+    harness.eventually(lambda: KEEPS_FILES in third.current_log().rpartition("restarting the process")[2],
+                       SECONDS, "a complaint after the restart")
     assert "this member has 0 keys" in conflict(third)
     roll_back(third)
     assert_recovered([third.start(), first, second], keys, only="key")
