@@ -6,6 +6,7 @@ import differential
 import differential_clients
 import harness
 import releases
+from differential_advice import Advice
 from differential_steps import parse
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="compares our program with etcd")
@@ -46,6 +47,16 @@ SEQUENCES = {
     "one is not restored": ("""
         form m0 m1 m2 ours=m0,m1,m2; backup m0; stop m0 m1 m2; restore m1 m2; empty m0; start m0 m1 m2""",
         "other-data"),
+    # The reason of the wait changes when the leader fails, so the member announces its wait twice.
+    "leader fails while a member is behind": ("""
+        form m0 m1 m2 ours=m0,m1,m2 supervisor; empty m2 leader=m0; start m2 state=existing; stop m0 kill""",
+        "lost-quorum"),
+    "leader reboots": ("""
+        form m0 m1 m2 ours=m0,m1,m2; reboot m0 leader=m0""", None),
+    "second restore, one at a time": ("""
+        form m0 m1 m2 ours=m0,m1,m2; backup m0; restore m0 m1 m2; start m0 m1 m2; roll m0 m1 m2 leader=m2""", None),
+    "processes overlap": ("""
+        form m0 m1 m2 ours=m0; overlap m0 leader=m0; overlap m1 to=ours kill; overlap m0 to=etcd""", None),
 }
 
 
@@ -57,24 +68,62 @@ def long_leases(monkeypatch):
 
 @pytest.mark.long_except("grown by learners-3.5", "trial on a restored cluster-3.4", "forced cluster grows-3.5")
 @pytest.mark.parametrize("etcd", releases.GO, ids=str)
-@pytest.mark.parametrize("name", SEQUENCES)
-def test_no_worse_than_etcd(tmp_path, name, etcd):
+@pytest.mark.parametrize("name", [
+    pytest.param(name, marks=[pytest.mark.alone] * ("reboot" in steps)) for name, (steps, _) in SEQUENCES.items()])
+def test_no_worse_than_etcd(tmp_path, monkeypatch, name, etcd):
     if not etcd.available:
         pytest.skip(f"needs etcd {etcd}")
     steps, situation = parse(SEQUENCES[name][0]), SEQUENCES[name][1]
+    if any(step.name == "reboot" for step in steps):
+        # This step takes longer than a lease lasts. It runs alone, because the member has nine seconds to start.
+        monkeypatch.setattr(differential_clients, "LEASE_SECONDS", 45)
     seconds = differential.ETCD_SECONDS if situation else harness.READY_SECONDS * harness.SLOWNESS
     record = differential.run_etcd(tmp_path / "etcd", etcd, steps, seconds)
     assert all(outcome.succeeded for _, outcome in record) and record[-1][1].views, "etcd is no yardstick"
     verdict, reason, taken = differential.run_ours(tmp_path / "ours", etcd, record, seconds)
     assert verdict in (["refused"] if situation else ["same", "better"]), f"{reason}; see {tmp_path}"
-    assert reason == situation if situation else taken == steps
+    assert taken == steps and situation in (None, reason)
 
 
-def test_notices_lost_writes(tmp_path, reference, monkeypatch):
+def test_notices_lost_writes(tmp_path, reference):
     """Our member is put back to an older copy where etcd is only stopped."""
-    monkeypatch.setattr(differential, "OUR_SECONDS", 0)
     steps = parse("form m0 ours=m0; copy m0; stop m0; start m0")
     record = differential.run_etcd(tmp_path / "etcd", releases.GO[0], steps, harness.READY_SECONDS * harness.SLOWNESS)
     record[2] = *parse("rollback m0"), record[2][1]
     verdict, reason, _ = differential.run_ours(tmp_path / "ours", releases.GO[0], record, 20)
     assert verdict == "worse" and "the writes of step 2" in reason
+
+
+BEHIND = "form m0 m1 m2 ours=m0,m1,m2 tls; auth; backup m0; empty m2 leader=m0; start m2 state=existing"
+QUORUM_EMPTIED = "form m0 m1 m2 ours=m0,m1,m2; empty m1 m2 leader=m1; start m1 m2 state=existing"
+
+
+def run_alone(folder, steps):
+    """Runs our program beside an etcd that achieves nothing, so that no comparison can find a fault."""
+    nothing = differential.Outcome(True, {}, {}, set(), None, set(), set())
+    return differential.run_ours(folder, releases.GO[0], [(step, nothing) for step in parse(steps)], 30)[:2]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("steps, command", [(BEHIND, " move-leader "), (QUORUM_EMPTIED, " recover ")],
+                         ids=["behind", "quorum emptied"])
+def test_follows_advice_where_etcd_fails(tmp_path, reference, steps, command):
+    verdict, reason = run_alone(tmp_path / "ours", steps)
+    assert verdict == "better", reason
+    lines = (tmp_path / "ours/commands").read_text().splitlines()
+    assert sum(command in line for line in lines if not line.startswith("#")) == 1
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("effect, finding", [
+    ("start m2", "m2 names the situation behind"),
+    ("restore m0 m1 m2; start m0 m1 m2", "m0 has lost the writes of step 4"),
+    ("transfer m1; add m3 learner later", "the members are"),
+], ids=["useless", "loses writes", "changes members"])
+def test_notices_bad_advice(tmp_path, reference, monkeypatch, effect, finding):
+    def take(advice, *_):
+        advice.operator.seconds = harness.READY_SECONDS
+        return all(advice.operator.take(step) for step in parse(effect))
+    monkeypatch.setattr(Advice, "take", take)
+    verdict, reason = run_alone(tmp_path / "ours", BEHIND)
+    assert verdict == "faulty" and finding in reason, reason

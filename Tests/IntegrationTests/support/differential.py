@@ -24,6 +24,8 @@ import traceback
 
 import harness
 import releases
+from differential_advice import Advice, assert_recovered
+from differential_clients import Session
 from differential_steps import Operator, parse
 
 # How long etcd gets for a command, and to serve. It changes no members in the first five seconds of a connection.
@@ -34,17 +36,15 @@ OUR_SECONDS = 20
 PROGRAMS = ["etcd", "ours"]
 LOGIN = "the last change of the login"
 # The steps after which acknowledged writes may be missing.
-DESTRUCTIVE = {"empty", "rollback", "restore", "force"}
-# The situations in which a member may refuse what etcd does, each with the steps of which one must have preceded
-# it. "Starts that are refused or wait" in differences.md has their reasons.
+DESTRUCTIVE = {"empty", "rollback", "restore", "roll", "force"}
+# The situations in which a member may refuse what etcd does, each with the steps of which one must be among
+# Run.causes. "Starts that are refused or wait" in differences.md has their reasons.
 REFUSALS = {
     "other-data": DESTRUCTIVE,
     "lost-quorum": {"empty", "rollback"},
     "emptied": {"empty"},
     "moved": {"move"},
 }
-# The shortcomings that no refusal excuses.
-NO_EXCUSE = re.compile("lacks|disagree|crashed")
 
 
 @dataclasses.dataclass
@@ -58,16 +58,17 @@ class Outcome:
     agreed: set
     # The role of each member; None unless those that serve agree on the members and on the keys.
     roles: dict | None
-    # What the watcher and the holder of leases have missed, although no key has been lost meanwhile.
+    # What the applications have missed although no key has been lost meanwhile, and Operator.mishaps.
     missed: set
-    crashes: set
+    # What is wrong with our program, whatever etcd does.
+    faults: set
 
     def shortcomings(self, other, may_lose):
         """In which ways this outcome is worse than the other one."""
         found = ["the command fails"] * (other.succeeded and not self.succeeded)
         found += [f"{name} does not serve" for name in other.views.keys() - self.views.keys()]
         for name, view in self.views.items():
-            if view.writes is not True and name in other.views and other.views[name].writes:
+            if not view.writes and name in other.views and other.views[name].writes:
                 found.append(f"{name} takes no writes")
             lost = self.lost[name] - other.lost.get(name, set().union(*other.lost.values()))
             if may_lose:
@@ -79,7 +80,7 @@ class Outcome:
             found.append("the members disagree")
         elif other.roles and self.roles not in (None, other.roles) and self.succeeded == other.succeeded:
             found.append(f"the members are {self.roles} instead of {other.roles}")
-        return found + sorted(self.missed - other.missed if other.roles else ()) + sorted(self.crashes)
+        return found + sorted(self.missed - other.missed if other.roles or not may_lose else ())
 
 
 class Run:
@@ -90,6 +91,10 @@ class Run:
         self.operator, self.steps = Operator(folder, etcd, has_ours), []
         # The name of the change of each acknowledged key; the keys that a member has lacked; Outcome.agreed.
         self.changes, self.gone, self.agreed, self.is_split = {}, set(), set(), False
+        # The names of the steps that can still explain a refusal, and the applications that have lost a lease.
+        self.causes, self.without_lease = set(), []
+        # A linearizable read that has lacked a write remains a fault, even if the next read has the write.
+        self.stale_reads = set()
 
     def __enter__(self):
         return self
@@ -102,16 +107,42 @@ class Run:
 
     @property
     def may_lose(self):
-        return any(step.name in DESTRUCTIVE for step in self.steps)
+        return self.operator.may_lose
+
+    @property
+    def has_mistake(self):
+        return bool(self.causes & {*DESTRUCTIVE, "move"}) or any("with_data" in step.options for step in self.steps)
+
+    @property
+    def stays_forced(self):
+        return any("stays" in step.options for step in self.steps)
 
     def take(self, step, seconds, wanted=None):
         """Returns the outcome once the cluster has settled, and is no worse than the `wanted` one."""
         self.steps.append(step)
+        self.causes.add(step.name)
         # The initial corruption check of etcd waits for each peer that is starting, and a new member of 3.5 may
         # miss its first election.
         seconds *= 3 if "checks" in self.steps[0].options or step.name == "add" else 1
         self.operator.seconds = OUR_SECONDS + seconds if wanted and wanted.succeeded else seconds
-        return self.settle(self.operator.take(step), seconds, wanted)
+        outcome = self.settle(self.operator.take(step), seconds, wanted)
+        # A mistake is over once all machines serve the same data, or have been restored from the same backup.
+        everyone = set(self.operator.machines)
+        is_restored = step.name in ("restore", "roll") and set(step.members) == everyone
+        if (is_restored or outcome.roles and set(outcome.views) == everyone) and not self.stays_forced:
+            self.causes -= DESTRUCTIVE
+        return outcome
+
+    def glance(self):
+        """Returns the present outcome. Unlike `settle`, it leaves what the applications have missed as it is."""
+        self.operator.sleep(0.3)
+        gone = set(self.gone)
+        outcome = self.look(True, gone)
+        if self.may_lose and (self.gone != gone or not outcome.roles):
+            for application in self.operator.clients.applications:
+                application.must_list.set()
+                application.leases = [] if application.home else application.leases
+        return outcome
 
     def settle(self, succeeded, seconds, wanted=None):
         operator, began, gone = self.operator, time.monotonic(), set(self.gone)
@@ -123,17 +154,31 @@ class Run:
                         if each.alive() or each.should_run and operator.is_supervised and each.restarts < 3]
             voters = [each for each in operator.listed() if each.role == "voter"]
             has_quorum = 2 * sum(each in expected for each in voters) > len(voters)
-            is_whole = (outcome.roles or self.is_split) and not outcome.missed and all(
-                each.label in outcome.views or each.complaint().get("situation") == "behind" for each in expected)
+            awaits_events = any("events" in each for each in outcome.missed)
+            is_whole = (outcome.roles or self.is_split) and not awaits_events and all(
+                each.label in outcome.views or operator.complaint(each)[0] == "behind" for each in expected)
             is_final = not expected or is_whole or waited > (seconds if has_quorum else MINORITY_SECONDS)
-            is_worse = wanted and succeeded and outcome.shortcomings(wanted, self.may_lose)
-            if is_final and not (is_worse and waited < seconds + (0 if self.refusal() else OUR_SECONDS)):
+            worse = wanted and (outcome.faults or succeeded and outcome.shortcomings(wanted, self.may_lose))
+            # Waiting does not bring back what all members have lost. A learner may only lag.
+            is_lasting = worse and outcome.roles and operator.serving == expected == voters and any(
+                re.search("lacks .*the writes|has lost a lease", each) for each in worse)
+            if is_lasting or is_final and not (worse and waited < seconds + (0 if self.refusal() else OUR_SECONDS)):
                 break
         self.is_split = bool(outcome.views) and not outcome.roles
-        if self.gone != gone or outcome.missed:
-            operator.clients.must_list.set()
+        for application in operator.clients.applications:
+            is_cut_off = application.home and application.home not in operator.serving
+            if self.gone != gone or outcome.missed or self.may_lose and (is_cut_off or self.is_split):
+                application.must_list.set()
+            # The two runs take different times, so a lease is given up if its client stays without a member.
+            if is_cut_off or application.home and application in self.without_lease:
+                application.leases = []
         serving = ", ".join(f"{name} lacking {sorted(lost)}" if lost else name for name, lost in outcome.lost.items())
         print(f"#   after {waited:.1f} s, these serve: {serving}", file=operator.transcript)
+        for each in expected:
+            if each not in operator.serving:
+                print(f"#   {each.label}: {self.problem(each)}", file=operator.transcript)
+        for each in sorted(outcome.missed):
+            print(f"#   {each}", file=operator.transcript)
         for name, view in outcome.views.items() if self.is_split else ():
             print(f"#   {name} has {len(view.keys)} keys, {view.digests}, {view.members}", file=operator.transcript)
         return outcome
@@ -148,47 +193,93 @@ class Run:
         operator.serving = [operator.machines[name] for name in views]
         lost = {name: {self.changes[key] for key in keys if key not in view.keys} for name, view in views.items()}
         for name, view in views.items():
+            operator.machines[name].held, operator.machines[name].has_lost_data = view, False
             self.gone.update(set(keys) - set(view.keys))
             lost[name] |= {LOGIN} if view.password != operator.password else set()
         lists = [view.members for view in views.values() if view.members]
         roles = None
         if lists and all(view.agrees_with(other) for view, other in itertools.combinations(views.values(), 2)):
             for machine in operator.machines.values():
-                machine.id, is_learner = next(
-                    (lists[0][url] for url in machine.peers if url in lists[0]), (None, None))
+                machine.listed_peer = next((url for url in machine.peers if url in lists[0]), None)
+                machine.id, is_learner = lists[0].get(machine.listed_peer, (None, None))
                 machine.role = machine.id and ("learner" if is_learner else "voter")
             roles = {machine.label: machine.role for machine in operator.listed()}
-        missed = set()
-        if roles and self.gone == gone:
-            deadline, due = time.monotonic() + 1, {key for key in keys if "v2" not in key} - gone
-            while (unseen := due - clients.watched) and time.monotonic() < deadline:
-                time.sleep(0.05)
-            missed = {"the watcher has missed events"} if unseen else set()
-        if clients.expired and not self.may_lose:
-            missed.add("a lease that was renewed has expired")
+        missed = self.missed(views, set(keys), gone) if roles else set()
         # Until the others notice, they take writes beside a member that is forced.
-        is_forced = self.steps[-1].name == "force" or any("stays" in each.options for each in self.steps)
+        is_forced = self.steps[-1].name == "force" or self.stays_forced
         if roles and not self.is_split and not is_forced:
             self.agreed |= {change for change in self.changes.values() if change.endswith(step)}
-        return Outcome(succeeded, views, lost, {*self.agreed, LOGIN}, roles, missed, set(operator.crashes))
+        return Outcome(succeeded, views, lost, {*self.agreed, LOGIN}, roles, missed | operator.mishaps,
+                       self.faults(views, lost, roles))
+
+    def missed(self, views, keys, gone):
+        """Returns what the applications that have a serving voter have missed."""
+        clients, found = self.operator.clients, set()
+        voters = [each for each in self.operator.serving if views[each.label].members]
+        applications = [each for each in clients.applications if each.home in (None, *voters)]
+        session = Session(clients, voters[0])
+        self.without_lease = [each for each in applications if each.lost_leases(session)]
+        if self.gone != gone and self.may_lose:
+            return found
+        deadline, due = time.monotonic() + 1, {key for key in keys if "v2" not in key} - self.gone
+        for application in applications:
+            while (unseen := due - application.watched) and time.monotonic() < deadline:
+                time.sleep(0.05)
+            if unseen:
+                found.add(f"{application.title} has missed events")
+            # The leases of the roaming application have keys, so `lost` covers them after a destructive step.
+            if application in self.without_lease and (application.home or not self.may_lose):
+                found.add(f"{application.title} has lost a lease")
+        return found
+
+    def faults(self, views, lost, roles):
+        """Returns Outcome.faults. A comparison would miss them in the steps in which etcd fails, too."""
+        operator, found = self.operator, set(self.operator.crashes)
+        for machine in (each for each in operator.listed() if each.is_ours and not self.may_lose):
+            if (name := machine.label) in views:
+                found |= {f"{name} lacks {each}" for each in lost[name] if "lease" not in each and each != LOGIN}
+                if views[name].members:
+                    self.stale_reads |= {f"{name} lacks {each}" for each in lost[name] if "writes" in each}
+                if views[name].members and not roles:
+                    found.add("the members disagree")
+            elif (roles and machine.should_run and machine.peer == machine.listed_peer
+                  and not operator.complaint(machine)[0]):
+                found.add(f"{name} {self.problem(machine)}")
+        return found | self.stale_reads
+
+    def problem(self, machine):
+        """Describes a member that does not serve."""
+        if situation := self.operator.complaint(machine)[0]:
+            return f"names the situation {situation}"
+        problem = self.operator.clients.problems.get(machine.label) if machine.alive() else "it has exited"
+        return f"does not serve, and names no situation ({problem})"
+
+    def complaints(self):
+        """Returns the present situation and its reason for each member of ours that should serve, but does not."""
+        return {each: self.operator.complaint(each) for each in self.operator.machines.values()
+                if each.is_ours and each.should_run and each not in self.operator.serving}
 
     def refusal(self):
         """The situation that a member names for not serving, if the steps so far permit it."""
-        named = {each.complaint().get("situation") for each in self.operator.machines.values()
-                 if each.should_run and each not in self.operator.serving}
+        named = {situation for situation, _ in self.complaints().values()}
         return next((situation for situation, causes in REFUSALS.items()
-                     if situation in named and any(step.name in causes for step in self.steps)), None)
+                     if situation in named and causes & self.causes), None)
 
-    def is_healed_by_advice(self):
-        """Follows the advice of the members until all of them serve, but those of etcd that have exited."""
-        for _ in range(8):
-            self.operator.seconds = OUR_SECONDS
-            if not self.operator.follow_advice():
-                break
-            self.settle(True, ETCD_SECONDS)
-        ours = [each for each in self.operator.listed() if not harness.is_go(each.binary)]
-        outcome = self.settle(True, ETCD_SECONDS)
-        return outcome.views and all(each.label in outcome.views for each in ours)
+    def excused(self):
+        """Returns the shortcomings that a refusal explains. While a quorum serves, it explains no other member."""
+        operator = self.operator
+        idle = [each for each, (situation, _) in self.complaints().items() if situation]
+        idle += [each for each in operator.machines.values() if not each.is_ours]
+        if any(each.role == "voter" for each in operator.serving):
+            return {f"{each.label} does not serve" for each in idle}
+        return {"the command fails", *(f"{name} does not serve" for name in operator.machines)}
+
+    def finish(self, outcome):
+        """Follows the advice of the members that wait, and asserts that the cluster has then recovered."""
+        if any(each.role for each in self.complaints()) or self.refusal():
+            Advice(self, ETCD_SECONDS, OUR_SECONDS).follow()
+        elif outcome.roles:
+            assert_recovered(self.operator, outcome, OUR_SECONDS)
 
 
 def draw(seed, operator):
@@ -237,6 +328,7 @@ def draw(seed, operator):
             (1, [*backup, *outage, f"restore {group} {restore}", *[f"empty {one}"] * (one not in group),
                  *starts(everyone)]),
             (1, [*backup, *outage, f"restore {one} alone {restore}", f"start {one}"]),
+            (1, [*backup, *[f"roll {everyone}"] * chance.choice([1, 2])]),
             # etcd cannot force a learner, and so does not remove the others.
             (2, [*([f"stop {everyone}"] if operator.machines[one] in learners else outage),
                  f"force {one} {maybe('stays')}"]),
@@ -247,6 +339,8 @@ def draw(seed, operator):
                 (2, [f"add {new} {add}"]),
                 (4 * bool(unlisted), [f"add {chance.choice(unlisted or [new])} {add} {maybe('with_data', share=0.1)}"]),
                 (2 * bool(unlisted), [f"start {' '.join(unlisted)}"]),
+                (2, [f"overlap {one} to={program} {maybe('kill')}"]),
+                (2, [f"reboot {(operator.leader() or chance.choice(listed)).label}"]),
                 (1, [f"remove {one}"]),
                 (1, [f"remove {one}", f"add {one} {add}"]),
                 (3 * bool(learners), [f"promote {chance.choice(learners or listed).label}"]),
@@ -294,37 +388,54 @@ def run_ours(folder, etcd, record, seconds=ETCD_SECONDS):
     with Run(folder, etcd, has_ours=True) as run:
         for step, theirs in record:
             ours = run.take(step, seconds, theirs)
-            if worse := "; ".join(ours.shortcomings(theirs, run.may_lose)):
-                if not (situation := run.refusal()) or NO_EXCUSE.search(worse):
-                    return "worse", worse, run.steps
-                if not run.is_healed_by_advice():
-                    return "worse", f"{worse}; the advice for {situation} does not help", run.steps
-                return "refused", situation, run.steps
+            if ours.faults:
+                return "faulty", "; ".join(sorted(ours.faults)), run.steps
+            if worse := ours.shortcomings(theirs, run.may_lose):
+                if not (situation := run.refusal()) or set(worse) - run.excused():
+                    return "worse", "; ".join(worse), run.steps
+                verdict = "refused", situation
+                break
             if better := "; ".join(theirs.shortcomings(ours, run.may_lose)):
                 verdict = "better", f"with etcd, {better}"
                 if ours.succeeded != theirs.succeeded:
                     break
+        try:
+            run.finish(ours)
+        except AssertionError as error:
+            verdict = "faulty", str(error).partition("\n")[0]
         return *verdict, run.steps
 
 
 def examine(folder, etcd, steps, shrinks=True):
-    """Compares the runs of a sequence or a seed. A worse outcome counts only if it recurs in two more runs of both."""
-    numbers = itertools.count(1)
+    """Compares the runs of a sequence or a seed. A worse outcome counts if it recurs in two more runs of both.
+    One recurrence is enough if etcd has done equally well in all three runs, so that chance is no excuse."""
+    numbers, records = itertools.count(1), []
 
     def compare(steps):
         place = f"{folder}/{next(numbers)}"
-        return *run_ours(f"{place}/ours", etcd, run_etcd(f"{place}/etcd", etcd, steps)), place
+        records.append(run_etcd(f"{place}/etcd", etcd, steps))
+        return *run_ours(f"{place}/ours", etcd, records[-1]), place
     verdict, reason, steps, place = compare(steps)
     if verdict == "worse":
-        # No race excuses these.
-        is_certain = re.search("lacks|crashed", reason) and not DESTRUCTIVE & {step.name for step in steps}
-        if not is_certain and not all(compare(steps)[0] == "worse" for _ in range(2)):
+        repeated = [compare(steps) for _ in range(2)]
+        first, *later = (record[len(steps) - 1][1] for record in records)
+        is_steady = not any(each.shortcomings(first, may_lose=True) for each in later)
+        if faulty := [each for each in repeated if each[0] == "faulty"]:
+            verdict, reason, steps, place = faulty[0]
+        elif sum(each[0] == "worse" for each in repeated) < (1 if is_steady else 2):
             return "unconfirmed", reason, steps, place
-        # Each earlier step is left out once, from the last to the first.
-        for index in range(len(steps) - 2, 0, -1) if shrinks else ():
-            if index < len(steps) - 1 and (shorter := compare(steps[:index] + steps[index + 1:]))[0] == "worse":
+    if shrinks and verdict in ("worse", "faulty"):
+        # Each earlier step is left out once, from the last to the first. Another finding must not replace this one.
+        for index in range(len(steps) - 2, 0, -1):
+            shorter = index < len(steps) - 1 and compare(steps[:index] + steps[index + 1:])
+            if shorter and kind(*shorter[:2]) == kind(verdict, reason):
                 verdict, reason, steps, place = shorter
     return verdict, reason, steps, place
+
+
+def kind(verdict, reason):
+    """Returns a finding without its numbers and details."""
+    return verdict, {re.sub(r"\d+| ?[(:,].*", "", part) for part in reason.split("; ")}
 
 
 def search(etcds, seeds, deadline, shrinks, logs):
@@ -369,8 +480,8 @@ def main():
         counts = collections.Counter(verdict for future in futures for verdict in future.result())
     for etcd in etcds:
         print(f"etcd {etcd}:", ", ".join(f"{counts[etcd.name, verdict]} {verdict}" for verdict in (
-            "better", "same", "refused", "unconfirmed", "worse", "broken")))
-    sys.exit(any(verdict in ("worse", "broken") for _, verdict in counts))
+            "better", "same", "refused", "unconfirmed", "worse", "faulty", "broken")))
+    sys.exit(any(verdict in ("worse", "faulty", "broken") for _, verdict in counts))
 
 
 if __name__ == "__main__":

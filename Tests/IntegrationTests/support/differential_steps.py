@@ -2,25 +2,32 @@
 
 import concurrent.futures
 import contextlib
+import copy
 import dataclasses
+import http.client
 import json
 import os
 import re
 import shutil
 import signal
+import ssl
 import struct
 import time
 
 import damage
+import differential_clients
 import harness
 import releases
 import tls_certs
 from differential_clients import Clients, Session
 from tls_member import authority_flags
-from v3_client import credentials
+from v3_client import credentials, target_of
 
 QUOTA_BYTES = 6 << 20
 STOP_SECONDS = 30
+OVERLAP_SECONDS = 3
+# The time between two members in a rolling restore.
+ROLLING_SECONDS = 6
 FORCE = "--force-new-cluster"
 # The error of a command that is repeated, although an earlier attempt has taken effect.
 IS_DONE = re.compile("already exists|member not found|can only promote|required revision has been compacted")
@@ -58,15 +65,25 @@ class Machine(harness.Member):
         super().__init__(label, directory=f"{folder}/{label}", client=client, peer=peer)
         self.label, self.role, self.id, self.should_run, self.restarts = label, None, None, False, 0
         self.peers, self.program = {peer}, None
+        # The peer URL that the cluster lists, and the processes that forward the ports after the step `overlap`.
+        self.listed_peer, self.forwarders = peer, []
+        # The last View of the data in the data directory, and in its copy. None if the content is unknown.
+        self.held, self.copied = None, None
+        # Whether the member has not served since a step has emptied or replaced its data directory.
+        self.has_lost_data = False
+
+    @property
+    def is_ours(self):
+        return not harness.is_go(self.binary)
+
+    def kill(self):
+        super().kill()
+        while self.forwarders:
+            self.forwarders.pop().close()
 
     def thread_variables(self):
         """With more processors, idle members of etcd would take most of the machine."""
         return {"GOMAXPROCS": "1"} if harness.is_go(self.binary) else super().thread_variables()
-
-    def complaint(self):
-        """The fields of the last line with a situation that this process has logged."""
-        lines = [line for line in self.log().rpartition("\n--- ")[2].splitlines() if '"situation":' in line]
-        return json.loads(lines[-1]) if lines else {}
 
 
 class Operator:
@@ -78,13 +95,16 @@ class Operator:
         self.machines, self.serving, self.clients, self.crashes = {}, [], None, set()
         self.flags, self.tls, self.scheme, self.is_supervised = ["--bcrypt-cost=4"], [], "http", False
         self.password, self.seconds, self.backup_file = None, 0, f"{folder}/backup.db"
+        self.peer_tls, self.backed_up = None, None
+        # Whether a step has risked acknowledged writes, and what has gone wrong on the way through the last step.
+        self.may_lose, self.mishaps = False, set()
         self.transcript = open(f"{folder}/commands", "a", buffering=1)
 
     def close(self):
-        for machine in self.machines.values():
-            machine.kill()
         if self.clients:
             self.clients.close()
+        for machine in self.machines.values():
+            machine.kill()
         self.transcript.close()
 
     def running(self):
@@ -93,23 +113,57 @@ class Operator:
     def listed(self):
         return [machine for machine in self.machines.values() if machine.role]
 
+    def complaint(self, machine):
+        """Returns the situation and the reason that a member of ours names now, or two empty texts. A running
+        member is asked, because its log also has the waits that are over."""
+        if machine.is_ours and machine.alive():
+            if wait := re.match(r"\w+ (\w\S*) (.*)", self._ask(machine, "/members/wait")):
+                return wait.groups()
+            # A member that has lost its leader while it served names the situation only in its report to peers.
+            if report := re.search(r"^situation\W+(\S+)", self._ask(machine, "/members/state/0"), re.MULTILINE):
+                return report[1], ""
+        elif machine.is_ours and machine.should_run:
+            for line in machine.log().rpartition("\n--- ")[2].splitlines():
+                # The message of a wait has a `reason`, and that of an exit has none.
+                if '"situation":' in line and "reason" not in (fields := json.loads(line)):
+                    return fields["situation"], fields.get("error", "")
+        return "", ""
+
+    def _ask(self, machine, path):
+        address = harness.address_of(machine.peer)
+        connection = (http.client.HTTPSConnection(*address, timeout=5, context=self.peer_tls) if self.peer_tls
+                      else http.client.HTTPConnection(*address, timeout=5))
+        with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
+            connection.request("GET", path)
+            if (response := connection.getresponse()).status == 200:
+                return response.read().decode()
+        return ""
+
+    def _note_crash(self, machine, *sent):
+        """`sent` are the signals that the operator has sent to the process."""
+        if machine.is_ours and (code := machine.process.poll() or 0) < 0 and -code not in sent:
+            self.crashes.add(f"{machine.label} has crashed")
+
     def sleep(self, seconds):
         """Does the work of the supervisor, which gives up after three restarts in one step, as systemd would."""
         time.sleep(seconds)
         for machine in self.machines.values():
-            if machine.should_run and not harness.is_go(machine.binary) and (machine.process.poll() or 0) < 0:
-                self.crashes.add(f"{machine.label} has crashed")
+            if machine.should_run:
+                self._note_crash(machine)
             if self.is_supervised and machine.should_run and not machine.alive() and machine.restarts < 3:
+                if machine.program == "ours" and not self.complaint(machine)[0]:
+                    self.mishaps.add(f"{machine.label} has needed its supervisor")
                 machine.restarts += 1
-                self._launch(machine)
+                self.launch(machine)
 
     def take(self, step):
         """Gives the leadership to the member that the option `leader` names, and takes the step."""
         print(f"# {step}", file=self.transcript)
-        arguments = step.arguments
+        arguments, self.mishaps = step.arguments, set()
         self.tool = self.ours if arguments.pop("tool", None) == "ours" else self.etcd
         if (leader := self.machines.get(arguments.pop("leader", None))) in self.serving and leader.role == "voter":
-            self._until(lambda: self.leader() is leader or self._move_leader(leader))
+            if not self._until(lambda: self.leader() is leader or self._move_leader(leader)):
+                self.mishaps.add(f"{leader.label} has not become the leader")
         for machine in self.machines.values():
             machine.restarts = 0
         if step.name in ("form", "add"):
@@ -143,14 +197,14 @@ class Operator:
             self.sleep(pause)
         return bool(result)
 
-    def _run(self, *words, data=None):
+    def run(self, *words, data=None):
         result = harness.run(["timeout", "-sKILL", "20", *words], data=data,
                              environment={**self.tool.environment, "ETCDCTL_API": "3"})
         errors = result.stderr.strip().splitlines()[-1:] if result.returncode else []
         print(" ".join(words), *errors, sep="\n#   ", file=self.transcript)
         return result
 
-    def _ctl(self, *words, at=None, data=None):
+    def ctl(self, *words, at=None, data=None):
         """Runs etcdctl against this member, or against the first voter that serves."""
         errors = []
 
@@ -160,8 +214,8 @@ class Operator:
                 return "nobody serves"
             password = Session(self.clients, endpoint).current_password()
             program = [harness.OURS, "ctl"] if self.tool.is_ours else [self.tool.etcd + "ctl"]
-            result = self._run(*program, *words, f"--endpoints={endpoint.client}", *self.tls,
-                               *[f"--user=root:{password}"] * bool(password), data=data)
+            result = self.run(*program, *words, f"--endpoints={endpoint.client}", *self.tls,
+                              *[f"--user=root:{password}"] * bool(password), data=data)
             if result.returncode == 0 or errors and IS_DONE.search(result.stderr):
                 self.output = result.stdout
                 return "done"
@@ -170,7 +224,11 @@ class Operator:
         self._until(lambda: results.append(attempt()) or results[-1], pause=1)
         return results[-1] == "done"
 
-    def _launch(self, machine, *extra):
+    def launch(self, machine, *extra):
+        if not machine.alive():
+            machine.kill()
+        # "Limits" in start.md: only our program with the state `existing` is safe without its data.
+        self.may_lose |= machine.has_lost_data and (machine.state == "new" or not machine.is_ours)
         machine.should_run = True
         print(" ".join(machine.start(extra).process.args), "&", file=self.transcript)
 
@@ -194,6 +252,8 @@ class Operator:
             pair = authority.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
             self.flags += authority_flags(authority, pair) + authority_flags(authority, pair, peer=True)
             self.tls, self.scheme = [f"--cacert={authority.cert}", f"--cert={pair.cert}", f"--key={pair.key}"], "https"
+            self.peer_tls = ssl.create_default_context(cafile=authority.cert)
+            self.peer_tls.load_cert_chain(pair.cert, pair.key)
         self.clients = Clients(self.running, credentials(authority, pair) if tls else None, v2)
         # Whoever may want to go to etcd must not form a cluster of a later version.
         if self.ours.is_ours and members[0].label in ours.split(",") and self.etcd is not releases.GO[-1]:
@@ -209,15 +269,18 @@ class Operator:
             if not machine.alive() and machine.flags:
                 if state and machine.role:
                     self._list_all(machine, state)
-                self._launch(machine)
+                self.launch(machine)
 
     def stop(self, *members, kill=False):
+        started = [machine for machine in members if machine.should_run]
         for machine in members:
             machine.should_run = False
             if machine.alive():
                 print(f"kill {'-9 ' * kill}{machine.pid}  # {machine.label}", file=self.transcript)
                 machine.signal(signal.SIGKILL if kill else signal.SIGTERM)
         has_ended = self._until(lambda: not any(machine.alive() for machine in members), at_least=STOP_SECONDS)
+        for machine in started:
+            self._note_crash(machine, signal.SIGKILL, signal.SIGTERM)
         for machine in members:
             machine.kill()
         return has_ended
@@ -231,6 +294,41 @@ class Operator:
         self.start(*running)
         return has_ended
 
+    def reboot(self, machine):
+        """Stops the member just before a keep-alive of its local client is due, which etcd's client sends after a
+        third of the TTL. The member stays down so long that the lease survives only if its TTL restarts."""
+        if not machine.alive() or not (application := self.clients.local.get(machine.label)):
+            return None
+        application.keeps_alive = False
+        self.sleep(differential_clients.LEASE_SECONDS / 3)
+        has_ended = self.stop(machine)
+        application.keeps_alive = True
+        self.sleep(differential_clients.LEASE_SECONDS * 0.8)
+        self.start(machine)
+        return has_ended
+
+    def overlap(self, machine, to=None, kill=False):
+        """Starts a new process on the data directory before the old process ends. As in a container, the new
+        process has its own ports. The member's addresses lead to these ports once the old process has ended."""
+        if machine not in self.serving:
+            return None
+        old, machine.forwarders = copy.copy(machine), []
+        client, peer = (f"{self.scheme}://127.0.0.1:{harness.free_port()}" for _ in range(2))
+        try:
+            self._install(to or machine.program, machine)
+            self.launch(machine, f"--listen-client-urls={client}", f"--listen-peer-urls={peer}")
+            # The supervisor is kept out, because it would start a third process on the ports of the old one.
+            machine.should_run = False
+            self.sleep(OVERLAP_SECONDS)
+        finally:
+            has_ended = self.stop(old, kill=kill)
+        machine.should_run = True
+        for outer, inner in (machine.client, client), (machine.peer, peer):
+            machine.forwarders.append(harness.Member("forwarder", self.etcd.etcd, client=outer, peer=inner).start(
+                command=["gateway", "start", f"--listen-addr={target_of(outer)}", f"--endpoints={target_of(inner)}",
+                         "--retry-delay=100ms"]))
+        return has_ended
+
     def pause(self, machine):
         if machine.alive():
             machine.pause()
@@ -238,18 +336,19 @@ class Operator:
             machine.resume()
 
     def transfer(self, target):
-        return self._until(lambda: (leader := self.leader()) in (target, None) or self._ctl(
+        return self._until(lambda: (leader := self.leader()) in (target, None) or self.ctl(
             "move-leader", f"{target.id or 0:x}", at=leader)) and self.leader() is target
 
     # Members
 
     def add(self, machine, program="etcd", learner=False, later=False, with_data=False):
         """Starts the member, unless that is left for `later`. `with_data` keeps a former directory."""
-        if not self._ctl("member", "add", machine.name, f"--peer-urls={machine.peer}", *["--learner"] * learner):
+        if not self.ctl("member", "add", machine.name, f"--peer-urls={machine.peer}", *["--learner"] * learner):
             return False
         self.stop(machine, kill=True)
         if not with_data:
             self.empty(machine)
+        machine.has_lost_data = with_data
         machine.role, machine.flags = "learner" if learner else "voter", list(self.flags)
         self._install(program, machine)
         self._list_all(machine, "existing")
@@ -257,13 +356,13 @@ class Operator:
 
     def remove(self, machine):
         self.serving.sort(key=lambda each: each is machine)
-        if not self._ctl("member", "remove", f"{machine.id or 0:x}"):
+        if not self.ctl("member", "remove", f"{machine.id or 0:x}"):
             return False
         machine.role = None
         self.stop(machine, kill=True)
 
     def promote(self, machine):
-        return self._ctl("member", "promote", f"{machine.id or 0:x}")
+        return self.ctl("member", "promote", f"{machine.id or 0:x}")
 
     def move(self, machine, update=None, rename=False):
         """Restarts the member with another peer URL. `update` is `before` or `after` the restart, or None."""
@@ -272,7 +371,7 @@ class Operator:
         # etcd would list an updated learner as a voter, although it still has no vote.
         if update and machine.role == "learner":
             return None
-        if update == "before" and not self._ctl(*command):
+        if update == "before" and not self.ctl(*command):
             return False
         self.stop(machine)
         machine.peers.add(new)
@@ -281,7 +380,7 @@ class Operator:
         machine.initial_cluster = machine.initial_cluster.replace(entry, f"{machine.name}={new}")
         self.start(machine)
         self.serving.sort(key=lambda each: each is machine)
-        return update != "after" or self._ctl(*command)
+        return update != "after" or self.ctl(*command)
 
     # Directories and backups
 
@@ -291,8 +390,9 @@ class Operator:
         for machine in (running := [machine for machine in members if machine.alive()]):
             machine.pause()
         for machine in members:
+            machine.copied = machine.held
             shutil.rmtree(machine.data_dir + ".old", ignore_errors=True)
-            self._run("cp", "-a", "--sparse=always", machine.data_dir, machine.data_dir + ".old")
+            self.run("cp", "-a", "--sparse=always", machine.data_dir, machine.data_dir + ".old")
         for machine in running:
             machine.resume()
 
@@ -300,14 +400,17 @@ class Operator:
         """With `keep`, the directory remains for `rollback`, as a volume that was not mounted."""
         self.stop(*members, kill=True)
         self.copy(*members * keep)
-        self._run("rm", "-rf", *(machine.data_dir for machine in members))
+        for machine in members:
+            machine.held, machine.has_lost_data = None, True
+        self.run("rm", "-rf", *(machine.data_dir for machine in members))
 
     def rollback(self, *members):
         for machine in (members := [machine for machine in members if os.path.exists(machine.data_dir + ".old")]):
             self.stop(machine, kill=True)
         for machine in members:
             self.empty(machine)
-            self._run("cp", "-a", "--sparse=always", machine.data_dir + ".old", machine.data_dir)
+            self.run("cp", "-a", "--sparse=always", machine.data_dir + ".old", machine.data_dir)
+            machine.held, self.may_lose = machine.copied, True
 
     def tear(self, *members, garbage=False):
         """A power failure that leaves the beginning of a record, or `garbage`, at the end of the WAL."""
@@ -318,7 +421,11 @@ class Operator:
                 damage.overwrite_log_end(machine, b"\xff" * 4096 if garbage else b"\0\x08" + bytes(6) + b"\x08\2")
 
     def backup(self, machine):
-        return self._ctl("snapshot", "save", self.backup_file, at=machine)
+        if not self.ctl("snapshot", "save", self.backup_file, at=machine):
+            return False
+        # A backup has no v2 keys.
+        self.backed_up = machine.held and dataclasses.replace(
+            machine.held, keys={key: revision for key, revision in machine.held.keys.items() if "v2" not in key})
 
     def restore(self, *members, alone=False, token=None, database=None, bump=False):
         """Restores the backup, or the `database` of a member: there from its former directory, and elsewhere from
@@ -327,20 +434,32 @@ class Operator:
         if source := self.machines.get(database):
             self.stop(source)
             self.copy(source)
-            if self._run("cp", path := f"{source.data_dir}.old/member/snap/db", self.backup_file).returncode == 0:
-                files[source] = path
+            if self.run("cp", path := f"{source.data_dir}.old/member/snap/db", self.backup_file).returncode == 0:
+                files[source], self.backed_up = path, None
         if not os.path.exists(self.backup_file):
             return None
         self.empty(*members)
+        for machine in members:
+            machine.held, self.may_lose = self.backed_up, True
         for machine in self.machines.values():
             machine.role = "voter" if machine in members or machine.role and not alone else None
         flags = ["--skip-hash-check"] + [f"--initial-cluster-token={token}"] * bool(token)
         flags += ["--bump-revision=1000000", "--mark-compacted"] * (bump and self.etcd.name >= "3.6")
         cluster = ",".join(f"{each.name}={each.peer}" for each in self.listed())
-        return not any([self._run(
+        return not any([self.run(
             self.tool.restorer, "snapshot", "restore", files.get(machine, self.backup_file), *flags,
             f"--data-dir={machine.data_dir}", f"--name={machine.name}", f"--initial-cluster={cluster}",
             f"--initial-advertise-peer-urls={machine.peer}").returncode for machine in members])
+
+    def roll(self, *members):
+        """Restores the backup on one member after the other, while the other members run. At the end, it starts
+        the members again that have exited meanwhile."""
+        for machine in members:
+            if self.restore(machine) is False:
+                return False
+            self.start(machine)
+            self.sleep(ROLLING_SECONDS)
+        self.start(*members)
 
     def force(self, machine, stays=False):
         """Starts the member with --force-new-cluster, which `stays` in its settings or does not."""
@@ -350,8 +469,9 @@ class Operator:
             if each.role == "learner" and each is not machine:
                 self.empty(self.machines.pop(each.label))
             each.role = "voter" if each is machine else None
+        self.may_lose = True
         machine.flags += [FORCE] * (stays and FORCE not in machine.flags)
-        self._launch(machine, *[FORCE] * (FORCE not in machine.flags))
+        self.launch(machine, *[FORCE] * (FORCE not in machine.flags))
 
     # Keys and users
 
@@ -373,72 +493,28 @@ class Operator:
         return self._until(lambda: self._write(4, 200_000))
 
     def compact(self):
-        return self._ctl("get", "none", "--write-out=json") and self._ctl(
+        return self.ctl("get", "none", "--write-out=json") and self.ctl(
             "compaction", "--physical", str(json.loads(self.output)["header"]["revision"]))
 
     def defrag(self, *members):
-        return all([self._ctl("defrag", at=machine) for machine in members if machine in self.serving])
+        return all([self.ctl("defrag", at=machine) for machine in members if machine in self.serving])
 
     def free(self):
         """etcd's procedure after the alarm NOSPACE."""
-        return self.compact() and self.defrag(*self.serving) and self._ctl("alarm", "disarm")
+        return self.compact() and self.defrag(*self.serving) and self.ctl("alarm", "disarm")
 
     def auth(self, off=False):
         password = self.clients.passwords[-1]
         if not off and len(self.clients.passwords) == 1:
             self.clients.passwords.append(password)
-            self._ctl("user", "add", f"root:{password}")
-            self._ctl("user", "grant-role", "root", "root")
-        if not self._ctl("auth", "disable" if off else "enable"):
+            self.ctl("user", "add", f"root:{password}")
+            self.ctl("user", "grant-role", "root", "root")
+        if not self.ctl("auth", "disable" if off else "enable"):
             return False
         self.password = None if off else password
 
     def passwd(self):
         self.clients.passwords.append(password := f"password{len(self.clients.passwords)}")
-        if not self._ctl("user", "passwd", "root", "--interactive=false", data=password + "\n"):
+        if not self.ctl("user", "passwd", "root", "--interactive=false", data=password + "\n"):
             return False
         self.password = self.password and password
-
-    # Advice
-
-    def follow_advice(self):
-        """Takes the step of start.md for the first situation that a member names, or returns False."""
-        waiting = [(each, each.complaint()) for each in self.machines.values()
-                   if each.should_run and each not in self.serving]
-        situations = ["no-login", "emptied", "moved", "other-data", "behind", "lost-quorum", "no-majority"]
-        machine, complaint = next(((each, complaint) for situation in situations for each, complaint in waiting
-                                   if complaint.get("situation") == situation), (None, {}))
-        situation, reason = complaint.get("situation"), complaint.get("reason", "")
-        print(f"# advice: {situation}", file=self.transcript)
-        self.tool = self.ours
-        if stopped := [each for each in self.listed() if not each.should_run]:
-            self.start(*stopped)
-        elif situation == "no-login":
-            with open(path := f"{self.folder}/password", "w") as file:
-                file.write(Session(self.clients, self.serving[0]).current_password() if self.serving else "")
-            machine.environment = {**machine.environment, "ETCD_JOIN_USER": "root", "ETCD_JOIN_PASSWORD_FILE": path}
-            self.swap(machine)
-        elif situation == "emptied":
-            self.start(machine, state="existing")
-        elif situation == "moved":
-            self._ctl(*reason.partition("run etcdctl ")[2].split())
-        elif situation == "behind":
-            self.swap(*filter(None, [self.leader()]))
-        elif situation == "other-data" and "start it with " in reason:
-            self.empty(machine)
-            self._launch(machine, *reason.rpartition("start it with ")[2].split())
-        elif situation == "other-data" and self.serving:
-            self._recover(machine, "--from=peers")
-        elif situation:
-            source = machine if situation == "other-data" else max(self.listed(), key=lambda each: (
-                bool(damage.paths(each, "log")), each.complaint().get("situation") != "lost-quorum"))
-            for each in set(self.listed()) - {source}:
-                self.stop(each)
-                each.role = None
-            self._recover(source)
-        return bool(situation)
-
-    def _recover(self, machine, *flags):
-        self.stop(machine)
-        self._run(harness.OURS, "recover", f"--data-dir={machine.data_dir}", *flags)
-        self.start(machine)
