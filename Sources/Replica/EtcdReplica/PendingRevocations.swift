@@ -19,11 +19,13 @@ final class PendingRevocations: Sendable {
         return known.first <= committed && applied < known.last
     }
 
+    /// Entries may be added repeatedly, and in any order.
     func add(among entries: [Entry]) {
         for entry in entries where entry.kind == .normal {
             guard let lease = EntryPayload.revokedLease(in: entry.data) else { continue }
             indexes.withLock {
-                $0[lease] = (min($0[lease]?.first ?? entry.index, entry.index), entry.index)
+                let known = $0[lease] ?? (entry.index, entry.index)
+                $0[lease] = (min(known.first, entry.index), max(known.last, entry.index))
             }
         }
     }

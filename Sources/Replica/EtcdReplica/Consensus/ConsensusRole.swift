@@ -400,6 +400,10 @@ package struct ConsensusRole: Role, ~Copyable {
         }
         // Heartbeats and their responses do not wait for the apply role.
         if confChangeAwaited != nil, case let messages = node.takeMessages(), !messages.isEmpty {
+            // Nor do appends, so followers can commit entries that no `Ready` has had yet.
+            for append in messages where append.kind == .append {
+                status.revocations.add(among: append.entries)
+            }
             outputs.append(.send(choice.addingCandidacy(to: messages)))
         }
         // The status is read from the core, not from a `Ready`. No `Ready` is taken during a

@@ -304,6 +304,23 @@ struct LeaseLeadershipTests {
         #expect(!bench.status.lacksRevocation(of: 5))
     }
 
+    @Test("a leader also knows the revocations that are committed during a membership change")
+    func revocationDuringChange() {
+        let bench = ConsensusBench()
+        bench.lead()
+        bench.isApplying = false
+        bench.write(.confChange(ConfChange(id: 0, kind: .addLearnerNode, node: 4)))
+        let index = bench.lastIndex.next
+        var data: [UInt8] = []
+        InternalRaftRequest(header: RequestHeader(id: 1), kind: .leaseRevoke(.init(id: 5)))
+            .encode(into: &data)
+        bench.settle([.propose(ConsensusBench.proposal(.normal(Bytes(data))))])
+        for follower: MemberID in [2, 3] {
+            bench.receive(Message(.appendResponse, from: follower, index: index))
+        }
+        #expect(bench.status.committed == index && bench.status.lacksRevocation(of: 5))
+    }
+
     @Test("only a transfer gives a leader a predecessor")
     func predecessor() {
         let (asked, timedOut) = (ConsensusBench(), ConsensusBench())
