@@ -488,12 +488,14 @@ extension SimulatedCluster {
     /// removal was committed. As with etcd, it then waits for the vote of the removed member, and
     /// the manual has the step for its operator.
     fileprivate var hasLostLastRemoval: Bool {
-        let remaining = members.filter { !$0.isRetired }
-        guard remaining.count == 1, let replica = remaining[0].process?.replica else {
-            return false
+        running.contains { survivor in
+            let replica = survivor.process!.replica
+            let others = replica.members.list.filter { $0.id != survivor.id }
+            let voters = others.filter { !$0.isLearner }
+            // A member that was removed earlier may still run, because nobody has told it.
+            return voters.count == 1 && member(voters[0].id)?.wasRemoved == true
+                && replica.status.committed < checkers.highestCommitted
+                && running.allSatisfy { $0 === survivor || replica.members.isRemoved($0.id) }
         }
-        let voters = replica.members.list.filter { !$0.isLearner }
-        return voters.count == 2 && replica.status.committed < checkers.highestCommitted
-            && voters.contains { member($0.id)?.wasRemoved == true }
     }
 }

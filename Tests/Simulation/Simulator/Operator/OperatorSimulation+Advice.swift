@@ -54,7 +54,11 @@ extension OperatorSimulation {
         case .wrongSettings
         where reason.contains("cannot connect to the peer URLs") || reason.contains("has moved"):
             if leaders.count > 1 { return try chooseAmongClusters() }
-            for moved in cluster.members where try updateAddress(of: moved) { return }
+            // Of the machines that have copies of one member, the running one is that member.
+            let originals = cluster.members.filter { machine in
+                machine.isRunning || !cluster.running.contains { $0.id == machine.id }
+            }
+            for moved in originals where try updateAddress(of: moved) { return }
             try restartWithAuto([member])
         case .wrongSettings where reason.contains("has another --name"):
             try restartWithAuto(cluster.members.filter { !$0.hasWAL })
