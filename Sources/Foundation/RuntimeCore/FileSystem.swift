@@ -90,7 +90,7 @@ package protocol File: AnyObject {
     func map(capacity: Int) throws(FileError) -> any FileMapping
     /// Takes an advisory lock until `close`, or throws `.locked` at once. The lock is shared if the
     /// file was opened read-only, otherwise exclusive.
-    func lock() throws(FileError)
+    func lock(_ kind: FileLockKind) throws(FileError)
     /// Closes the file; further calls have no effect. It reports no error, so callers must `sync`
     /// what has to be durable.
     func close()
@@ -191,4 +191,13 @@ extension FileSystem {
 package func parentPath(of path: String) -> String {
     guard let slash = path.lastIndex(of: "/") else { return "." }
     return slash == path.startIndex ? "/" : String(path[..<slash])
+}
+
+/// The two kinds of advisory locks of Linux, which do not exclude each other. A file must get the
+/// kind that etcd uses for it, or both programs could write to it at once.
+package enum FileLockKind: Sendable {
+    /// flock(2), for databases.
+    case flock
+    /// An open file description lock of fcntl(2), for WAL segments.
+    case fcntl
 }

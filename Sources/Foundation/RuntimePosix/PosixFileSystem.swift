@@ -236,10 +236,15 @@ private final class PosixFile: File {
         try PosixFileMapping(path: path, descriptor: descriptor, capacity: capacity)
     }
 
-    func lock() throws(FileError) {
-        // Network file systems reject exclusive locks on read-only descriptors.
-        let kind = isReadOnly ? LOCK_SH : LOCK_EX
-        if flock(descriptor.rawValue, kind | LOCK_NB) == 0 { return }
+    func lock(_ kind: FileLockKind) throws(FileError) {
+        if kind == .fcntl, RecordLock.take(on: descriptor.rawValue, isShared: isReadOnly) { return }
+        // On a kernel without such locks, etcd also uses `flock` instead.
+        if kind == .flock || errno == EINVAL {
+            // Network file systems reject exclusive locks on read-only descriptors.
+            if flock(descriptor.rawValue, (isReadOnly ? LOCK_SH : LOCK_EX) | LOCK_NB) == 0 {
+                return
+            }
+        }
         if errno == EWOULDBLOCK {
             throw FileError(
                 kind: .locked, operation: "flock", path: path,

@@ -83,7 +83,7 @@ package struct AdmissionDriver: Sendable {
                         metrics: WaitingProbes(local: local))
                 }
                 switch query {
-                case .lockDirectory: return await attempt { try lockDirectory() }
+                case .lockDirectory: return lockDirectory()
                 case .reportState:
                     local.reportState()
                     return .done
@@ -149,11 +149,16 @@ package struct AdmissionDriver: Sendable {
         return .done
     }
 
-    private func lockDirectory() throws {
+    private func lockDirectory() -> Admission.Event {
         let directory = local.settings.directory
-        let lock = try DirectoryLock(directory.root)
-        try DirectoryLock.checkUnlocked(directory.lockableFiles(in: PosixFileSystem()))
-        Self.directoryLock.withLock { $0 = lock }
+        do throws(FileError) {
+            let lock = try DirectoryLock(directory.root)
+            try directory.checkUnlocked(in: PosixFileSystem())
+            Self.directoryLock.withLock { $0 = lock }
+            return .done
+        } catch {
+            return .locked(path: error.path)
+        }
     }
 
     private func attempt(_ body: () async throws -> Void) async -> Admission.Event {

@@ -41,8 +41,7 @@ package struct Admission: Procedure {
     /// An operation that the driver must perform. It responds with the `Event` that each case
     /// names, or with `failed`.
     package enum Query: Sendable, Hashable {
-        /// Claim the data directory until the process ends. Fails if another process uses it.
-        /// Response: `done`.
+        /// Claim the data directory until the process ends. Response: `done` or `locked`.
         case lockDirectory
         /// Request a `PeerReport` from each of the peer URLs, concurrently. Response: `survey`.
         case survey(Question)
@@ -79,6 +78,8 @@ package struct Admission: Procedure {
     package enum Event: ProcedureEvent {
         case wake
         case done
+        /// Another process has locked the data directory, or this file in it.
+        case locked(path: String)
         case survey(Survey)
         /// The hashes by peer URL. Members that have returned none are missing.
         case hashes([String: HashKVResponse])

@@ -92,6 +92,8 @@ package final class LocalMember: Sendable {
         var isIdentified = false
         var isServing = false
         var reportsState = false
+        /// Whether the data directory had data while this process waited for its lock.
+        var hasWaitedForData = false
         var ignoresForce = false
         var callers: [String] = []
         /// The peers that wait because their data conflicts with that of this serving member.

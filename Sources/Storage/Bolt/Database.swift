@@ -93,7 +93,7 @@ package final class Database {
         }
         do throws(BoltError) {
             try withFileErrors { () throws(FileError) in
-                try file.lock()
+                try file.lock(.flock)
                 // If the previous process was killed, its last meta page may exist only in the page
                 // cache. Without an fsync, the pages that its commit has freed could be overwritten
                 // before that meta page is durable.

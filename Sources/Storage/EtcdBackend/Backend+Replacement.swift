@@ -59,7 +59,7 @@ extension Backend {
             let file = try fileSystem.open(path, .read, permissions: 0o600)
             defer { file.close() }
             do throws(FileError) {
-                try file.lock()
+                try file.lock(.flock)
                 return false
             } catch {
                 guard error.kind == .locked else { throw error }

@@ -108,7 +108,7 @@ struct SegmentPreparation {
             path, .replace, permissions: WALDirectory.filePermissions)
         current = Candidate(path: path, file: file, isReused: false)
         do throws(FileError) {
-            try file.lock()
+            try file.lock(.fcntl)
         } catch {
             discard(in: directory)
             throw error
@@ -149,7 +149,7 @@ struct SegmentPreparation {
         let file = try directory.fileSystem.open(
             path, .readWrite, permissions: WALDirectory.filePermissions)
         do throws(FileError) {
-            try file.lock()
+            try file.lock(.fcntl)
             try directory.fileSystem.rename(path, to: newPath)
             try directory.fileSystem.syncDirectory(directory.path)
         } catch {

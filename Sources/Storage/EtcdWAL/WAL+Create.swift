@@ -53,7 +53,7 @@ extension WAL {
                 temporary, .replace, permissions: WALDirectory.filePermissions)
         }
         do throws(FileError) {
-            try file.lock()
+            try file.lock(.fcntl)
             try file.preallocate(to: segmentBytes)
             try file.write(head, at: 0)
             try file.sync()

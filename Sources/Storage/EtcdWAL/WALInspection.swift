@@ -78,7 +78,7 @@ extension WAL {
                 let file = try fileSystem.open(
                     path, .read, permissions: WALDirectory.filePermissions)
                 files.append((path, file))
-                try file.lock()
+                try file.lock(.fcntl)
             }
         }
         var surveyor = WALSurveyor()

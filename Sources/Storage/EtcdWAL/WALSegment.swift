@@ -113,7 +113,7 @@ struct WALDirectory {
                 path, .readWrite, permissions: WALDirectory.filePermissions)
         }
         do throws(FileError) {
-            try file.lock()
+            try file.lock(.fcntl)
         } catch {
             file.close()
             throw WALError(error, path: path)

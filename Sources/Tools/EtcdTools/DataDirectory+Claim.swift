@@ -2,6 +2,7 @@
 
 import EtcdCommandLine
 import EtcdDataDirectory
+import RuntimeCore
 import RuntimePosix
 
 extension DataDirectory {
@@ -11,12 +12,12 @@ extension DataDirectory {
     /// - Parameter held: the result of an earlier call, to check the files again. etcd ignores the
     ///   lock, and may have started since.
     func claim(held: DirectoryLock? = nil) throws(ToolError) -> DirectoryLock {
-        do {
-            let lock = try held ?? DirectoryLock(root)
-            try DirectoryLock.checkUnlocked(lockableFiles(in: PosixFileSystem()))
+        do throws(FileError) {
+            let lock = if let held { held } else { try DirectoryLock(root) }
+            try checkUnlocked(in: PosixFileSystem())
             return lock
         } catch {
-            throw ToolError("\(error): \(ToolError.stopAdvice)")
+            throw ToolError(error)
         }
     }
 }

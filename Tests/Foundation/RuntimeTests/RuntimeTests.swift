@@ -86,19 +86,19 @@ struct FileTests {
         #expect(try files.list(target) == ["kept"])
     }
 
-    @Test("a file can be locked once until it is closed")
-    func locks() throws {
+    @Test("a file can be locked once until it is closed", arguments: [FileLockKind.flock, .fcntl])
+    func locks(kind: FileLockKind) throws {
         let path = "\(directory.path)/lock"
         let first = try files.open(path, .readWriteCreate, permissions: 0o600)
         let second = try files.open(path, .readWrite, permissions: 0o600)
-        try first.lock()
+        try first.lock(kind)
         do throws(FileError) {
-            try second.lock()
+            try second.lock(kind)
             Issue.record("locked twice")
         } catch {
             #expect(error.kind == .locked)
         }
         first.close()
-        try second.lock()
+        try second.lock(kind)
     }
 }

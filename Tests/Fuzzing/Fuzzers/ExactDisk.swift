@@ -64,6 +64,6 @@ private final class ExactFile: File {
     func truncate(to size: Int) throws(FileError) { try file.truncate(to: size) }
     func preallocate(to size: Int) throws(FileError) { try file.preallocate(to: size) }
     func discardCache(count: Int) { file.discardCache(count: count) }
-    func lock() throws(FileError) { try file.lock() }
+    func lock(_ kind: FileLockKind) throws(FileError) { try file.lock(kind) }
     func close() { file.close() }
 }

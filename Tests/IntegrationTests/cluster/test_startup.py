@@ -2,6 +2,7 @@
 afterwards. test_waiting.py has the waits that last for minutes."""
 
 import contextlib
+import pathlib
 import select
 import shutil
 import socket
@@ -72,6 +73,20 @@ def test_new_process_before_the_old_one_ends(closing, start, reference, program)
     keys = fill(old, 3)
     old.terminate()
     assert_recovered([new], keys)
+
+
+def test_waiting_etcd_stays_out_of_the_wal(closing, start, reference):
+    """A defragmentation replaces the database, for whose lock etcd waits. Only the lock of the WAL stops it then."""
+    ours = start(flags=["--emulated-version=3.4"])
+    keys = fill(ours, 3)
+    etcd = closing(harness.Member(ours.name, reference))
+    etcd.data_dir = ours.data_dir
+    descriptors = pathlib.Path(f"/proc/{etcd.start().pid}/fd")
+    harness.eventually(lambda: any(each.readlink().name == "db" for each in descriptors.iterdir()), 30, "etcd waits")
+    assert closing(Client(ours.client)).call("Defragment").ok
+    wait_for_log(etcd, "file already locked")
+    assert etcd.wait_exit() != 0
+    assert_recovered([ours], keys)
 
 
 def test_recover_beside_a_member_without_open_files(closing):

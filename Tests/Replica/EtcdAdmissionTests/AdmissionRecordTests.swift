@@ -81,23 +81,52 @@ struct AdmissionRecordTests {
         }
     }
 
-    @Test("a member changes no file while its directory is in use, and keeps its advice current")
-    func lockedDirectory() {
-        let record = Array("phase emptying\n".utf8)
-        disk[directory.admission] = record
+    private func makeAdmission() -> Admission {
         let settings = AdmissionSettings(
             directory: directory,
             newcomer: Newcomer(
                 name: "a", peerURLs: ["http://a:1"], endpoints: [], replaces: "", promotes: true,
                 maxLearners: 1, electionMilliseconds: 1_000))
-        var admission = Admission(
+        return Admission(
             LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
+    }
+
+    @Test("a member takes neither the WAL of another one nor a directory that has lost its data")
+    func lockedWithoutData() throws {
+        func situation(after events: [Admission.Event], then change: () throws -> Void = {}) throws
+            -> Situation?
+        {
+            var admission = makeAdmission()
+            let now = ManualClock.start.monotonic
+            for event in events {
+                _ = admission.run(.wake, now: now)
+                if case .finish(.stop(.failed(let error))) = admission.run(event, now: now) {
+                    return error.situation
+                }
+                try change()
+            }
+            return nil
+        }
+        let wait: [Admission.Event] = [.locked(path: directory.root), .done]
+        try disk.createDirectory(directory.member, permissions: 0o700)
+        #expect(try situation(after: wait) == nil)
+        #expect(try situation(after: wait) { try disk.remove(directory.member) } == .missingFiles)
+        #expect(try situation(after: wait) == nil)
+        #expect(try situation(after: [.locked(path: "/wal/0.wal")]) == .wrongSettings)
+    }
+
+    @Test("a member changes no file while its directory is in use, and keeps its advice current")
+    func lockedDirectory() throws {
+        try disk.createDirectory(directory.member, permissions: 0o700)
+        let record = Array("phase emptying\n".utf8)
+        disk[directory.admission] = record
+        var admission = makeAdmission()
         // The reason changes for a moment, at second 10.
         let announcements = (0..<140 as Range<UInt64>).filter { second in
             let now = ManualClock.start.monotonic.advanced(byMilliseconds: 1_000 * second)
             _ = admission.run(.wake, now: now)
-            let failure = BootstrapError(description: second == 10 ? "the WAL" : "the database")
-            guard case .ask(.announce) = admission.run(.failed(failure), now: now) else {
+            let path = second == 10 ? directory.database : directory.root
+            guard case .ask(.announce) = admission.run(.locked(path: path), now: now) else {
                 return false
             }
             return true

@@ -69,7 +69,7 @@ final class SimulatedFile: File {
         return disk.map(inode, capacity: capacity)
     }
 
-    func lock() throws(FileError) {
+    func lock(_: FileLockKind) throws(FileError) {
         try checkAlive("flock")
         if inode.isLocked, !holdsLock {
             throw FileError(

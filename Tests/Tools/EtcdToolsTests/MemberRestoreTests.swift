@@ -131,7 +131,7 @@ import Testing
         #expect(try await restore(keys: 1) == 0)
         let file = try place.files.open(directory.root + locked, .readWrite, permissions: 0o600)
         defer { file.close() }
-        try file.lock()
+        try file.lock(locked.hasSuffix(".wal") ? .fcntl : .flock)
         #expect(try await restore(keys: 2, "--move-aside") == 1)
         #expect(try entries()[0] == ["member"])
     }
@@ -141,7 +141,7 @@ import Testing
         #expect(try await restore(keys: 1) == 0)
         let script = try place.files.open(directory.root, .read, permissions: 0o600)
         defer { script.close() }
-        try script.lock()
+        try script.lock(.flock)
         do {
             let member = try DirectoryLock(directory.root)
             defer { withExtendedLifetime(member) {} }

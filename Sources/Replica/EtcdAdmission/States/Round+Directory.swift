@@ -13,23 +13,43 @@ extension Round {
     /// Waits until no other process uses the data directory, as etcd does. Then completes a repair
     /// step that a crash has interrupted.
     func resume() throws -> Admission.Transition {
-        if let failure = try failure(of: .lockDirectory) {
-            let notice = Notice(
-                .locked, "waiting for another process to release the data directory",
-                reason: "\(failure). This member starts as soon as that process has ended")
-            return .wait(milliseconds: Self.lockPauseMilliseconds, notice)
-        }
-        if local.situation == .locked {
-            // The other process may have changed what this one has checked before its admission.
-            local.logger.info("the data directory is free; starting with it")
-            return .stop(.repaired)
-        }
+        if let transition = try awaitDirectory() { return transition }
         try checkRecord()
         try local.change { files in
             try files.resume()
             try files.examineBusError()
         }
         return .enter(.starting(hasResumed: true))
+    }
+
+    /// Returns `nil` if this process has claimed the data directory at its first attempt.
+    private func awaitDirectory() throws -> Admission.Transition? {
+        let directory = settings.directory
+        var hasData: Bool { (try? local.fileSystem.info(directory.member)) != nil }
+        if case .locked(let path) = try ask(.lockDirectory) {
+            let problem = "\(path) is in use by another process"
+            // This process would take the place of the other member when that one restarts.
+            if path != directory.root, !hasData {
+                throw BootstrapError.settings(
+                    "\(problem), which has another data directory. Give each member its own "
+                        + "--wal-dir")
+            }
+            if hasData { local.status.withLock { $0.hasWaitedForData = true } }
+            let notice = Notice(
+                .locked, "waiting for another process to release the data directory",
+                reason: "\(problem). This member starts as soon as that process has ended")
+            return .wait(milliseconds: Self.lockPauseMilliseconds, notice)
+        }
+        guard local.situation == .locked else { return nil }
+        if local.status.withLock({ $0.hasWaitedForData }), !hasData {
+            throw BootstrapError(
+                description: "\(directory.member) was moved or deleted while this member waited "
+                    + "for it. Put it back or restore a backup before you start the member again",
+                situation: .missingFiles)
+        }
+        // The other process may have changed what this one has checked before its admission.
+        local.logger.info("the data directory is free; starting with it")
+        return .stop(.repaired)
     }
 
     /// Chooses the next state from the content of the data directory: empty, corrupted or usable.

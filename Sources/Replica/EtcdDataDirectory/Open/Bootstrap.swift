@@ -32,11 +32,25 @@ package struct DataDirectory: Sendable, Hashable {
     /// The file of `Timeline`.
     package var times: String { "\(root)/member/times" }
 
-    /// Returns the paths of the files that members and tools lock while they use them.
-    package func lockableFiles(in files: any FileSystem) -> [String] {
-        let databases = ((try? files.list(snapshots)) ?? []).filter { $0.hasSuffix("db") }
-        let segments = (try? WAL.segments(through: .max, in: wal, fileSystem: files)) ?? []
-        return databases.map { "\(snapshots)/\($0)" } + segments
+    /// Throws `.locked` if another process has locked a database or a WAL segment. Ignores all
+    /// other errors, which the caller meets again when it uses the files.
+    package func checkUnlocked(in files: any FileSystem) throws(FileError) {
+        func check(_ path: String, _ kind: FileLockKind) throws(FileError) {
+            let writable = try? files.open(path, .readWrite, permissions: 0)
+            let file = writable ?? (try? files.open(path, .read, permissions: 0))
+            defer { file?.close() }
+            do throws(FileError) {
+                try file?.lock(kind)
+            } catch {
+                if error.kind == .locked { throw error }
+            }
+        }
+        for name in (try? files.list(snapshots)) ?? [] where name.hasSuffix("db") {
+            try check("\(snapshots)/\(name)", .flock)
+        }
+        for path in (try? WAL.segments(through: .max, in: wal, fileSystem: files)) ?? [] {
+            try check(path, .fcntl)
+        }
     }
 }
 

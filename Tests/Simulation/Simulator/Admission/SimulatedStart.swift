@@ -155,8 +155,8 @@ extension SimulatedCluster {
         guard let start = member.start else { return }
         switch query {
         case .lockDirectory:
-            try respond(
-                member.isDirectoryInUse ? .failed(BootstrapError(description: "in use")) : .done)
+            let root = SimulatedMember.directory.root
+            try respond(member.isDirectoryInUse ? .locked(path: root) : .done)
         case .survey(let question):
             survey(question, by: member, in: host) { try respond(.survey($0)) }
         case .hashes(let urls, let clusterID, let revision):
