@@ -490,8 +490,7 @@ extension SimulatedCluster {
     fileprivate var hasLostLastRemoval: Bool {
         running.contains { survivor in
             let replica = survivor.process!.replica
-            let others = replica.members.list.filter { $0.id != survivor.id }
-            let voters = others.filter { !$0.isLearner }
+            let voters = replica.members.list.filter { !$0.isLearner && $0.id != survivor.id }
             // A member that was removed earlier may still run, because nobody has told it.
             return voters.count == 1 && member(voters[0].id)?.wasRemoved == true
                 && replica.status.committed < checkers.highestCommitted
