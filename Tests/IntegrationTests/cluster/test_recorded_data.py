@@ -143,7 +143,9 @@ def applied():
     """The number of log entries that the member has applied. Its client port has no responses
     without a leader."""
     text = rawhttp.request(harness.address_of(METRICS), "GET", "/metrics").body.decode()
-    return int(re.search(r"^etcd_server_proposals_applied_total (\S+)$", text, re.M)[1])
+    # Until its files are open, a member has only the metrics of its startup.
+    found = re.search(r"^etcd_server_proposals_applied_total (\S+)$", text, re.M)
+    return int(found[1]) if found else 0
 
 
 @RECORDED
