@@ -433,12 +433,12 @@ final class SimulatedMember {
     func stop() {
         diskFaults.cancel()
         guard let process else { return kill() }
-        var replies: [ApplyOutput] = []
-        process.roles.apply.run([.stop], now: clock.now(), outputs: &replies)
         var inputs: [WALInput] = []
         var written: [WALOutput] = []
         process.mailboxes.log.drain(into: &inputs)
         process.roles.log.run(inputs + [.close], now: clock.now(), outputs: &written)
+        var replies: [ApplyOutput] = []
+        process.roles.apply.run([.stop], now: clock.now(), outputs: &replies)
         kill()
     }
 

@@ -76,13 +76,15 @@ final class RoleWiring: Sendable {
         for thread in [log, apply, consensus] { thread.start() }
     }
 
-    /// Replies to all waiting requests, closes the database and the WAL, and ends the threads. Each
-    /// role ends after the roles that give it work. Blocks, so do not call it on an event loop.
+    /// Closes the WAL and the database, replies to all waiting requests, and ends the threads.
+    /// Blocks, so do not call it on an event loop.
     func stop() {
         consensus.stop()
-        mailboxes.apply.postReserved(.stop)
-        apply.stop()
+        // An etcd that waits for the lock of the database exits if the WAL is still locked then. A
+        // snapshot that the apply role takes from here on is not saved; the WAL has its entries.
         mailboxes.log.postReserved(.close)
         log.stop()
+        mailboxes.apply.postReserved(.stop)
+        apply.stop()
     }
 }
