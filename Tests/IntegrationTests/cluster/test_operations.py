@@ -7,7 +7,7 @@ import differential_clients
 import harness
 import releases
 from differential_advice import Advice
-from differential_steps import parse
+from differential_steps import Operator, parse
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="compares our program with etcd")
 
@@ -22,6 +22,9 @@ SEQUENCES = {
     "forced cluster grows": ("""
         form m0 m1 m2 ours=m0,m1 jwt snapshots; auth; stop m0 m1 m2 kill leader=m1; force m1; add m0 learner;
         promote m0 tool=ours; passwd tool=ours; swap m1 to=etcd leader=m0""", None),
+    # etcd 3.4 keeps a learner that is in its last snapshot.
+    "forced beside a learner": ("""
+        form m0 snapshots; add m1 learner; burst; stop m0 m1; force m0; swap m0 to=ours; add m1 program=ours""", None),
     # A learner issues no tokens, and so gets those of the other program.
     "tokens of the other program": ("""
         form m0 ours=m0; add m1 learner; auth; swap m0 to=etcd; swap m1 to=ours""", None),
@@ -92,6 +95,22 @@ def test_notices_lost_writes(tmp_path, reference):
     record[2] = *parse("rollback m0"), record[2][1]
     verdict, reason, _ = differential.run_ours(tmp_path / "ours", releases.GO[0], record, 20)
     assert verdict == "worse" and "the writes of step 2" in reason
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("steps, finding", [
+    ("compact; backup m0; pause m0; roll m0", None),
+    ("backup m0; compact; pause m0; roll m0", "m0 lacks the lease of step 2, the writes of step 2"),
+], ids=["same backup", "older backup"])
+def test_rolling_restore_loses_only_what_its_backup_lacks(tmp_path, reference, monkeypatch, steps, finding):
+    """The restore has no effect on etcd here, as when its members take the old data from each other again."""
+    with monkeypatch.context() as patch:
+        patch.setattr(Operator, "roll", lambda *_: None)
+        theirs = parse("form m0 ours=m0; compact; backup m0; pause m0; roll m0")
+        record = differential.run_etcd(tmp_path / "etcd", releases.GO[0], theirs, 30)
+    record = [(step, outcome) for step, (_, outcome) in zip(theirs[:1] + parse(steps), record)]
+    result = differential.run_ours(tmp_path / "ours", releases.GO[0], record, 20)[:2]
+    assert result == (("worse", finding) if finding else ("same", ""))
 
 
 BEHIND = "form m0 m1 m2 ours=m0,m1,m2 tls; auth; backup m0; empty m2 leader=m0; start m2 state=existing"

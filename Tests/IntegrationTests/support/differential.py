@@ -54,7 +54,8 @@ class Outcome:
     # By the name of each member that serves: its view, and the acknowledged changes of which it lacks any.
     views: dict
     lost: dict
-    # The changes of steps before and after which the members agreed. Where the others are depends on chance.
+    # The changes of steps before and after which the members agreed, unless a rolling restore was meant to undo
+    # them. Where the others are depends on chance.
     agreed: set
     # The role of each member; None unless those that serve agree on the members and on the keys.
     roles: dict | None
@@ -90,7 +91,7 @@ class Run:
         os.makedirs(folder)
         self.operator, self.steps = Operator(folder, etcd, has_ours), []
         # The name of the change of each acknowledged key; the keys that a member has lacked; Outcome.agreed.
-        self.changes, self.gone, self.agreed, self.is_split = {}, set(), set(), False
+        self.changes, self.gone, self.agreed, self.is_split = {}, set(), {LOGIN}, False
         # The names of the steps that can still explain a refusal, and the applications that have lost a lease.
         self.causes, self.without_lease = set(), []
         # A linearizable read that has lacked a write remains a fault, even if the next read has the write.
@@ -125,13 +126,25 @@ class Run:
         # miss its first election.
         seconds *= 3 if "checks" in self.steps[0].options or step.name == "add" else 1
         self.operator.seconds = OUR_SECONDS + seconds if wanted and wanted.succeeded else seconds
+        discarded = self.discarded_by(step)
+        self.agreed = self.agreed - discarded | ({LOGIN} if step.name in ("auth", "passwd") else set())
         outcome = self.settle(self.operator.take(step), seconds, wanted)
         # A mistake is over once all machines serve the same data, or have been restored from the same backup.
+        # A rolling restore may have no effect on members of etcd, which take the old data from their peers again.
         everyone = set(self.operator.machines)
-        is_restored = step.name in ("restore", "roll") and set(step.members) == everyone
+        is_undone = any(not self.operator.machines[name].is_ours and discarded - lost
+                        for name, lost in outcome.lost.items())
+        is_restored = step.name in ("restore", "roll") and set(step.members) == everyone and not is_undone
         if (is_restored or outcome.roles and set(outcome.views) == everyone) and not self.stays_forced:
             self.causes -= DESTRUCTIVE
         return outcome
+
+    def discarded_by(self, step):
+        """Returns the changes that a rolling restore is meant to undo: those that are not in its backup."""
+        if step.name != "roll" or not (backup := self.operator.backed_up):
+            return set()
+        changes = {change for key, change in self.changes.items() if key not in backup.keys}
+        return changes if backup.password == self.operator.password else changes | {LOGIN}
 
     def glance(self):
         """Returns the present outcome. Unlike `settle`, it leaves what the applications have missed as it is."""
@@ -150,6 +163,8 @@ class Run:
             # A member that has only just started may still exit.
             operator.sleep(0.3)
             outcome, waited = self.look(succeeded, gone), time.monotonic() - began
+            if outcome.roles and any(operator.remove_abandoned(view.members or {}) for view in outcome.views.values()):
+                continue
             expected = [each for each in operator.machines.values()
                         if each.alive() or each.should_run and operator.is_supervised and each.restarts < 3]
             voters = [each for each in operator.listed() if each.role == "voter"]
@@ -205,11 +220,11 @@ class Run:
                 machine.role = machine.id and ("learner" if is_learner else "voter")
             roles = {machine.label: machine.role for machine in operator.listed()}
         missed = self.missed(views, set(keys), gone) if roles else set()
-        # Until the others notice, they take writes beside a member that is forced.
-        is_forced = self.steps[-1].name == "force" or self.stays_forced
-        if roles and not self.is_split and not is_forced:
+        # Until the others notice, they take writes beside a member that is forced or restored.
+        is_uncertain = self.steps[-1].name in ("force", "roll") or self.stays_forced
+        if roles and not self.is_split and not is_uncertain:
             self.agreed |= {change for change in self.changes.values() if change.endswith(step)}
-        return Outcome(succeeded, views, lost, {*self.agreed, LOGIN}, roles, missed | operator.mishaps,
+        return Outcome(succeeded, views, lost, set(self.agreed), roles, missed | operator.mishaps,
                        self.faults(views, lost, roles))
 
     def missed(self, views, keys, gone):

@@ -96,6 +96,8 @@ class Operator:
         self.flags, self.tls, self.scheme, self.is_supervised = ["--bcrypt-cost=4"], [], "http", False
         self.password, self.seconds, self.backup_file = None, 0, f"{folder}/backup.db"
         self.peer_tls, self.backed_up = None, None
+        # The peer URLs of the learners that may have survived a --force-new-cluster of etcd.
+        self.abandoned = set()
         # Whether a step has risked acknowledged writes, and what has gone wrong on the way through the last step.
         self.may_lose, self.mishaps = False, set()
         self.transcript = open(f"{folder}/commands", "a", buffering=1)
@@ -468,10 +470,18 @@ class Operator:
             # Whether an older etcd removes a learner depends on its last snapshot, so that machine is given up.
             if each.role == "learner" and each is not machine:
                 self.empty(self.machines.pop(each.label))
+                self.abandoned |= set() if machine.is_ours else each.peers
             each.role = "voter" if each is machine else None
         self.may_lose = True
         machine.flags += [FORCE] * (stays and FORCE not in machine.flags)
         self.launch(machine, *[FORCE] * (FORCE not in machine.flags))
+
+    def remove_abandoned(self, members):
+        """Removes the learners that the step `force` has left in these View.members. With them, no member could
+        join, because the operator no longer names them in --initial-cluster. Returns whether it has removed any."""
+        ids = [members[url][0] for url in self.abandoned & members.keys()]
+        self.abandoned -= members.keys()
+        return bool(ids) and all(self.ctl("member", "remove", f"{each:x}") for each in ids)
 
     # Keys and users
 
