@@ -3,6 +3,7 @@ stale, and the others write again. Rounds: ETCD_SWIFT_CHAOS_ROUNDS (4; 50 by han
 
 import chaos
 import harness
+from recovery import assert_recovered
 
 
 def test_kills_under_load():
@@ -10,3 +11,4 @@ def test_kills_under_load():
         run = chaos.Chaos(cluster, harness.SEED, request_seconds=3)
         run.run(chaos.rounds_of(4))
         assert not run.ledger.violations, "\n".join(run.ledger.violations)
+        assert_recovered(cluster.members, {})

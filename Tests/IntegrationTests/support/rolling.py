@@ -16,6 +16,7 @@ import threading
 import time
 
 import harness
+import recovery
 import v3_reference
 from v3_client import Client
 
@@ -233,6 +234,7 @@ def run(shares, rounds):
                       flush=True)
             problems, reports = rolling.problems()
             print("interrupted:", rolling.programs["etcdctl"].interrupted)
+            recovery.assert_recovered(cluster.members, {})
             return problems, reports, rolling.stops
         finally:
             rolling.close()
