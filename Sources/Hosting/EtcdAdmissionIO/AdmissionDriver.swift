@@ -165,6 +165,8 @@ package struct AdmissionDriver: Sendable {
         do {
             try await body()
             return .done
+        } catch let error as BootstrapError {
+            return .failed(error)
         } catch {
             let situation = (error as? GRPCStatus).map { JoinFailure($0).situation }
             return .failed(

@@ -23,4 +23,19 @@ struct JoinFailureTests {
         #expect(
             [down, joining, denied].map(\.situation) == [.noMajority, .wrongSettings, .noLogin])
     }
+
+    @Test(
+        "only a rejected certificate makes a failed connection a matter of credentials",
+        arguments: [
+            ("remote error: tls: bad certificate", true),
+            ("remote error: tls: certificate required", true),
+            ("remote error: tls: protocol version not supported", false),
+            ("connection refused", false),
+        ])
+    func connection(cause: String, isRejection: Bool) {
+        let failure = JoinFailure(
+            GRPCStatus(.unavailable, "a:2379: \(cause)"))
+        #expect((failure.situation == .noLogin) == isRejection)
+        #expect(failure.description.contains("--client-cert-file") == isRejection)
+    }
 }

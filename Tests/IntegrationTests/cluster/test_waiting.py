@@ -26,6 +26,9 @@ from recovery import assert_recovered
 from test_full_disk import disk  # noqa: F401
 from test_join import isolated
 from test_repair import enable_auth, from_etcd  # noqa: F401
+from tls_certs import Authority
+from tls_member import SecureMember, authority_flags
+from v3_client import credentials
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd names no situations")
 
@@ -192,6 +195,40 @@ def no_login(scene, variant):
     assert_recovered(members, keys, user=("root", "secret"))
 
 
+@case("no-login", "certificate-repair", "certificate-auto")
+def rejected_certificate(scene, variant):
+    """The certificate of the members is only for servers. That is enough until a member must call its peers."""
+    authority = Authority(scene.folder, "authority")
+    server, client = (authority.leaf(usage, san="IP:127.0.0.1", usage=usage) for usage in ("serverAuth", "clientAuth"))
+    cluster, tls = scene.closing(harness.Cluster(0)), credentials(authority, client)
+    cluster.members = members = [SecureMember(name, client_flags=authority_flags(authority, server)) for name in "abc"]
+    for member in members:
+        member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in members)
+    keys = fill(cluster.start().leader(), 20)
+    assert_recovered(members, keys, tls=tls)
+    member.kill()
+    flip(member, "log", "value-3-") if variant.endswith("repair") else empty(member, "auto")
+    assert "--client-cert-file and --client-key-file" in scene.leave_alone(member)
+    member.terminate()
+    member.start(["--client-cert-file", client.cert, "--client-key-file", client.key])
+    assert_recovered(members, keys, tls=tls)
+
+
+@case("wrong-settings", "firewall")
+def closed_client_ports(scene, _):
+    """A firewall lets the members reach only each other's peer ports. No password would help the repair."""
+    (member, *peers), keys = scene.three()
+    member.kill()
+    flip(member, "log", "value-3-")
+    undo = isolated(member, *(peer.client for peer in peers))
+    try:
+        advice = scene.leave_alone(member)
+    finally:
+        harness.run(undo)
+    assert "connection refused" in advice and "client URLs" in advice and "--join" not in advice
+    assert_recovered([member, *peers], keys)
+
+
 @case("wrong-settings")
 def wrong_settings(scene):
     """The mistake is in the settings of a peer, so only that peer restarts."""
@@ -346,7 +383,8 @@ def join(scene, _):
         peer.kill()
     member = scene.closing(harness.Member("fourth"))
     member.state, member.initial_cluster = "auto", f"{members[0].initial_cluster},fourth={member.peer}"
-    scene.leave_alone(member)
+    advice = scene.leave_alone(member)
+    assert "quorum" in advice and "--join" not in advice
     assert_recovered([member, members[0], *(peer.start() for peer in members[1:])], keys)
 
 

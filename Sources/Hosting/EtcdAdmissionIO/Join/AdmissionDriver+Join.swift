@@ -37,9 +37,9 @@ extension AdmissionDriver {
     }
 
     /// Throws unless one of these client URLs accepts this member's credentials for a membership
-    /// change.
+    /// change. The error has the situation `noLogin` if the credentials are the reason.
     func checkLogin(at urls: [String]) async throws {
-        var problem = BootstrapError(description: "no member has a client URL")
+        var problems: [BootstrapError] = []
         for url in urls {
             do {
                 var join = config.joining
@@ -51,11 +51,17 @@ extension AdmissionDriver {
                     try await $0.checkPermission()
                     _ = try await $0.members(linearizable: true)
                 }
+            } catch let status as GRPCStatus {
+                let failure = JoinFailure(status)
+                problems.append(
+                    BootstrapError(description: "\(url): \(failure)", situation: failure.situation))
             } catch {
-                problem = BootstrapError(url, cause: error)
+                let situation = (error as? BootstrapError)?.situation
+                problems.append(BootstrapError(url, cause: error, situation: situation))
             }
         }
-        throw problem
+        throw problems.first { $0.situation == .noLogin } ?? problems.first
+            ?? BootstrapError(description: "no member has a client URL")
     }
 
     private func perform(

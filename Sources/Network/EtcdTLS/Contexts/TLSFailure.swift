@@ -59,6 +59,7 @@ package enum TLSFailure {
         ("ALERT_BAD_CERTIFICATE", "remote error: tls: bad certificate"),
         ("ALERT_CERTIFICATE_EXPIRED", "remote error: tls: expired certificate"),
         ("ALERT_CERTIFICATE_REQUIRED", "remote error: tls: certificate required"),
+        ("ALERT_UNSUPPORTED_CERTIFICATE", "remote error: tls: unsupported certificate"),
         // BoringSSL's clients send this alert where Go's send the one for a bad certificate.
         ("ALERT_CERTIFICATE_UNKNOWN", "remote error: tls: bad certificate"),
         ("ALERT_PROTOCOL_VERSION", "remote error: tls: protocol version not supported"),

@@ -25,10 +25,11 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
     ///   - reports: returns whether the response is the given error, ignoring any IDs in it.
     package init(_ message: String, isUnavailable: Bool, reports: (ServerError) -> Bool) {
         let advice = Self.advice.first { $0.errors.contains(where: reports) }?.text
-        description =
-            "\(message): "
-            + (advice ?? "check the TLS files, and that --join lists client URLs of running "
-                + "members")
+        let rejectsCertificate = Self.certificateAlerts.contains {
+            message.hasSuffix("remote error: tls: \($0)")
+        }
+        let fallback = rejectsCertificate ? Self.certificateAdvice : Self.connectionAdvice
+        description = "\(message): \(advice ?? fallback)"
         // These errors end by themselves or with another endpoint: another member is joining, the
         // member list was outdated, or the endpoint is a learner.
         let temporary: [ServerError] = [
@@ -39,9 +40,23 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
         adviceTopic = Self.quorumErrors.contains(where: reports) ? .offlineTool : nil
         let needsOthers = isUnavailable || reports(.notEnoughStartedMembers)
         situation =
-            Self.loginErrors.contains(where: reports)
+            rejectsCertificate || Self.loginErrors.contains(where: reports)
             ? .noLogin : needsOthers ? .noMajority : .wrongSettings
     }
+
+    /// The TLS alerts with which a server rejects the certificate of a client.
+    private static let certificateAlerts = [
+        "bad certificate", "certificate required", "expired certificate",
+        "unknown certificate authority", "unsupported certificate",
+    ]
+
+    private static let certificateAdvice =
+        "the cluster requires a client certificate, and has not accepted one from this member. Set "
+        + "--client-cert-file and --client-key-file to a certificate for client authentication"
+
+    private static let connectionAdvice =
+        "check that a quorum of the members is running, that this member can reach their client "
+        + "URLs, and that it trusts their TLS certificates"
 
     private static let loginErrors: [ServerError] = [
         .auth(.userEmpty), .auth(.permissionDenied), .auth(.authFailed), .auth(.invalidToken),

@@ -143,7 +143,8 @@ package struct JoinProcedure: Procedure {
             if case .adding = phase, failure.isUnhealthyCluster, plan.additionWasRejected() {
                 return survey()
             }
-            let text = "--join \(newcomer.endpoints.joined(separator: ",")): \(failure)"
+            let source = newcomer.clusterID == nil ? "--join" : "the cluster at"
+            let text = "\(source) \(newcomer.endpoints.joined(separator: ",")): \(failure)"
             guard failure.isTemporary else {
                 throw BootstrapError(
                     description: text, situation: failure.situation,

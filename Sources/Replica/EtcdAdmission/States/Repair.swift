@@ -223,12 +223,10 @@ struct Repair: AdmissionState {
         var newcomer = round.settings.newcomer
         newcomer.endpoints = running(in: peers).map(\.member).voters.flatMap(\.clientURLs)
         if let problem = try round.failure(of: .checkLogin(newcomer.endpoints)) {
+            // The peers have just reported a leader, so the advice for a lost quorum would be wrong.
             return BootstrapError(
-                description:
-                    "the cluster rejects its requests (\(problem)). Check its credentials: "
-                    + "--join-user and --join-password-file, or its client certificate",
-                situation: .noLogin,
-                adviceTopic: problem.adviceTopic)
+                "its request to the cluster has failed", cause: problem,
+                situation: problem.situation == .noLogin ? .noLogin : .wrongSettings)
         }
         newcomer.clusterID = rejoin.clusterID
         // `--replace` must name only a voter. The join removes a learner with these peer URLs by

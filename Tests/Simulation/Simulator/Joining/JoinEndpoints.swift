@@ -65,8 +65,12 @@ final class JoinEndpoints {
         let works = cluster.members.contains {
             urls.contains($0.clientURL) && $0.isServing && link(to: $0).outbound
         }
+        let error =
+            works
+            ? BootstrapError(description: "permission denied", situation: .noLogin)
+            : BootstrapError(description: "no response")
         host.after(latency()) { [isRefused] in
-            try done(works && !isRefused ? .done : .failed(BootstrapError(description: "no login")))
+            try done(works && !isRefused ? .done : .failed(error))
         }
     }
 
