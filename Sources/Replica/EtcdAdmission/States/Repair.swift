@@ -223,7 +223,7 @@ struct Repair: AdmissionState {
         var newcomer = round.settings.newcomer
         newcomer.endpoints = running(in: peers).map(\.member).voters.flatMap(\.clientURLs)
         if let problem = try round.failure(of: .checkLogin(newcomer.endpoints)) {
-            // The peers have just reported a leader, so the advice for a lost quorum would be wrong.
+            // The peers have a leader, so the advice for a lost quorum would be wrong.
             return BootstrapError(
                 "its request to the cluster has failed", cause: problem,
                 situation: problem.situation == .noLogin ? .noLogin : .wrongSettings)
