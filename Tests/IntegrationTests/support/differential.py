@@ -77,7 +77,8 @@ class Outcome:
                 lost = {each for each in lost & other.agreed if other.roles or other.views and "lease" not in each}
             if lost:
                 found.append(f"{name} lacks {', '.join(sorted(lost))}")
-        if other.roles is not None and self.views and self.roles is None:
+        # Learners list no members, so they alone show no disagreement.
+        if other.roles is not None and self.roles is None and any(view.members for view in self.views.values()):
             found.append("the members disagree")
         elif other.roles and self.roles not in (None, other.roles) and self.succeeded == other.succeeded:
             found.append(f"the members are {self.roles} instead of {other.roles}")
