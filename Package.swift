@@ -302,11 +302,11 @@ folder(
             "EtcdTools",
             [
                 "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdCommandLine", "EtcdConfig",
-                "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProcessSupport",
-                "EtcdProto",
-                "EtcdStateMachine", "EtcdWAL", "JSON", "Raft", "RuntimeCore", "RuntimePosix",
+                "EtcdDataDirectory", "EtcdHTTPClient", "EtcdMVCC", "EtcdMembership",
+                "EtcdProcessSupport", "EtcdProto", "EtcdStateMachine", "EtcdTLS", "EtcdWAL", "JSON",
+                "Raft", "RuntimeCore", "RuntimePosix",
                 .product(name: "Crypto", package: "swift-crypto"),
-            ], isSmall: true),
+            ] + nio, isSmall: true),
         module(
             "EtcdDiagnosis",
             [
@@ -629,8 +629,8 @@ folder(
 
 let fuzzed: [Target.Dependency] =
     [
-        "Bolt", "EtcdAuth", "EtcdBackend", "EtcdBackup", "EtcdConfig", "EtcdDataDirectory",
-        "EtcdRequestDispatch", "EtcdGRPC",
+        "Bolt", "EtcdAuth", "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdConfig",
+        "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdGRPC",
         "EtcdHTTP", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMVCC", "EtcdMembership", "EtcdNet",
         "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "EtcdTLS", "EtcdTransport",
         "EtcdWAL", "JSON", "LoneMember", "Raft", "RuntimeCore", "Simulator", nioTesting,

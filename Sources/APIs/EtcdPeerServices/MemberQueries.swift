@@ -27,14 +27,14 @@ package struct MemberQueries: Sendable {
     }
 
     /// Returns the database as it is now; `nil` if the member stops.
-    package func database() async -> BackendSnapshot? {
+    package func database() async -> (pinned: BackendSnapshot, index: UInt64, revision: Int64)? {
         // The database is committed first, which on a slow disk can exceed the request timeout.
         let reply = await fetch(within: .minutes(10)) {
             address -> Result<RequestID?, ServerError> in
             handler.maintenance.openDatabase(address: address).map { .failure($0) } ?? .success(nil)
         }
-        if case .database(let database)? = reply { return database }
-        return nil
+        guard case .database(let pinned, let index, let revision)? = reply else { return nil }
+        return (pinned, index, revision)
     }
 
     /// Sends a request to the replica and returns its reply, or `nil` after the timeout.

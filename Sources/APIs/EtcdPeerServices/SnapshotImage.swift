@@ -24,7 +24,7 @@ extension PeerTransport {
         async throws(DatabaseDelivery.Failure)
     {
         try await deliverDatabase(to: id, token: token) {
-            await member.database().map { SnapshotImage(pinned: $0) }
+            await member.database().map { SnapshotImage(pinned: $0.pinned) }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 import EtcdBackupPolicy
 import Glibc
+import NIOCore
 import NIOPosix
 import RuntimeCore
 import RuntimePosix
@@ -10,12 +11,23 @@ import RuntimePosix
 /// ends with `.part`.
 struct BackupDirectory: BackupStore {
     private static let partSuffix = ".part"
+    /// How many files of a listing are examined within one timeout.
+    private static let filesPerStep = 1_000
+    /// Threads for this store alone, because a file system that hangs never gives them back.
+    private static let threads = {
+        let pool = NIOThreadPool(numberOfThreads: 4)
+        pool.start()
+        return pool
+    }()
 
     let path: String
-    private var files: PosixFileSystem { PosixFileSystem() }
+    private let limits: StoreLimits
     var url: String { "file://\(path)" }
 
-    init(_ path: String) { self.path = path }
+    init(_ path: String, limits: StoreLimits = StoreLimits()) {
+        self.path = path
+        self.limits = limits
+    }
 
     func probe() async throws(BackupError) {
         try await blocking { files in
@@ -29,22 +41,28 @@ struct BackupDirectory: BackupStore {
     func list(prefix: String, after: String?, before: String?) async throws(BackupError)
         -> [StoredFile]
     {
-        try await blocking { files in
-            let folder = folder(of: prefix)
+        let folder = folder(of: prefix)
+        let names = try await blocking { files -> [String] in
             guard try files.info("\(path)/\(folder)") != nil else { return [] }
-            let names = try files.list("\(path)/\(folder)") {
+            return try files.list("\(path)/\(folder)") {
                 let name = folder + $0
                 return name > after ?? "" && name.hasPrefix(prefix)
                     && before.map { name < $0 } ?? true
-            }
-            return try names.map { folder + $0 }.compactMap { name in
-                // Another member may just have deleted the file.
-                guard let info = try files.info("\(path)/\(name)"), !info.isDirectory else {
-                    return nil
+            }.map { folder + $0 }
+        }
+        var found: [StoredFile] = []
+        for start in stride(from: 0, to: names.count, by: Self.filesPerStep) {
+            found += try await blocking { files in
+                try names[start...].prefix(Self.filesPerStep).compactMap { name -> StoredFile? in
+                    // Another member may just have deleted the file.
+                    guard let info = try files.info("\(path)/\(name)"), !info.isDirectory else {
+                        return nil
+                    }
+                    return StoredFile(name: name, size: info.size)
                 }
-                return StoredFile(name: name, size: info.size)
             }
         }
+        return found
     }
 
     func write(
@@ -65,6 +83,8 @@ struct BackupDirectory: BackupStore {
         do {
             var offset = 0
             while offset < size {
+                // The member's own files may grow during the backup.
+                if BackupName(name) != nil { try await requireSpace(size - offset) }
                 let bytes = try await part(offset, min(BackupTransfer.partBytes, size - offset))
                 let start = offset
                 try await blocking { files in
@@ -81,7 +101,7 @@ struct BackupDirectory: BackupStore {
                 try files.syncDirectory(path)
             }
         } catch {
-            // Clean up in a new task, because the thread pool runs no work for a cancelled task.
+            // Clean up in a new task, because `blocking` runs no work for a cancelled task.
             await Task { try? await blocking { try $0.remove(incomplete) } }.value
             throw BackupError(url, error)
         }
@@ -106,10 +126,23 @@ struct BackupDirectory: BackupStore {
         }
     }
 
-    func reclaimSpace() async -> Int? {
-        try? await blocking { files -> Int? in
-            try removeIncomplete(files, before: WallTime(unixNanoseconds: .max))
-            return files.availableBytes(at: path)
+    func reclaimSpace() async {
+        try? await blocking { try removeIncomplete($0, before: WallTime(unixNanoseconds: .max)) }
+    }
+
+    func spareBytes() async -> Int? {
+        try? await blocking { $0.availableBytes(at: path).map { $0 - limits.reservedBytes(path) } }
+    }
+
+    private func requireSpace(_ bytes: Int) async throws(BackupError) {
+        try await blocking { files in
+            let reserve = limits.reservedBytes(path)
+            guard reserve > 0, let free = files.availableBytes(at: path), free - reserve < bytes
+            else { return }
+            throw BackupError(
+                "\(path) has \(SizeText.text(free)) free, but the backup needs "
+                    + "\(SizeText.text(bytes)), and \(SizeText.text(reserve)) stay free for the "
+                    + "member's data on the same file system", kind: .full)
         }
     }
 
@@ -125,12 +158,25 @@ struct BackupDirectory: BackupStore {
         }
     }
 
-    /// Runs file operations on a thread that may block.
+    /// Runs file operations on a thread that may block. If they hang, this throws, but they may
+    /// still take effect later.
     private func blocking<Value: Sendable>(
         _ body: @escaping @Sendable (PosixFileSystem) throws -> Value
     ) async throws(BackupError) -> Value {
         do {
-            return try await NIOThreadPool.singleton.runIfActive { try body(PosixFileSystem()) }
+            try Task.checkCancellation()
+            let seconds = limits.stallSeconds.reduce(0, +)
+            let deadline = NIODeadline.now() + .seconds(seconds)
+            let loop = MultiThreadedEventLoopGroup.singleton.any()
+            let result = loop.makePromise(of: Value.self)
+            let timer = loop.scheduleTask(deadline: deadline) {
+                result.fail(BackupError("\(url): timeout: no response for \(seconds) s"))
+            }
+            defer { timer.cancel() }
+            Self.threads.submit { _ in
+                if .now() < deadline { result.completeWith(Result { try body(PosixFileSystem()) }) }
+            }
+            return try await result.futureResult.get()
         } catch {
             let failure = BackupError(url, error)
             guard let advice = Platform.current.advice(for: AdviceTopic(of: error)) else {

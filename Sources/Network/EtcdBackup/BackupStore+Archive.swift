@@ -7,7 +7,7 @@ import RuntimeCore
 /// A segment as it is stored: compressed, and encrypted if there are recipients.
 package struct SegmentFile: Sendable {
     let name: SegmentName
-    let bytes: [UInt8]
+    package let bytes: [UInt8]
 
     package init(_ segment: ArchiveSegment, recipients: [AgeKey]) throws {
         var bytes = segment.encoded()
@@ -31,6 +31,13 @@ extension BackupStore {
         try await list(
             prefix: SegmentName.folder(line), after: SegmentName.prefix(line, last: index),
             before: nil)
+    }
+
+    /// Returns the end of what the store has of a line, from its newest backup on at most.
+    package func lastPeriod(of line: BackupLine) async throws(BackupError) -> ArchivePeriod {
+        let files = try await archive(of: line.id, from: line.newest.name.index)
+        let periods = ArchivePeriod.all([line.newest], files.compactMap(StoredSegment.init))
+        return periods[periods.count - 1]
     }
 
     /// Saves a segment, and reads it back. Deletes the file and throws if it differs.

@@ -35,9 +35,28 @@ package protocol BackupStore: Sendable {
     func remove(_ name: String) async throws(BackupError)
 
     /// Deletes the incomplete files of all members, after a write has failed for lack of space.
-    ///
-    /// - Returns: the free bytes; `nil` if they are not known.
-    func reclaimSpace() async -> Int?
+    func reclaimSpace() async
+
+    /// Returns the bytes that further backups may take; `nil` if they are not known. The number is
+    /// negative if the member itself is short of space on the same file system.
+    func spareBytes() async -> Int?
+}
+
+/// How much time and space the user of a store can give it. The defaults suit a tool.
+package struct StoreLimits: Sendable {
+    /// The timeouts of a member. They are short, because a backup pins the database, and because
+    /// the member tries again by itself.
+    package static let memberStallSeconds: [Int64] = [5, 20]
+
+    /// How long each attempt of a request may make no progress. A directory has one attempt, for
+    /// the sum of these times.
+    package var stallSeconds: [Int64] = [10, 30, 90]
+    /// Called on any thread before a stalled request is sent again.
+    package var reportStall: @Sendable (BackupError) -> Void = { _ in }
+    /// Returns the bytes that must stay free in a directory. It may block.
+    package var reservedBytes: @Sendable (_ path: String) -> Int = { _ in 0 }
+
+    package init() {}
 }
 
 extension BackupStore {
@@ -72,12 +91,12 @@ package enum BackupStores {
     /// - Parameter environment: the variables of AWS's tools and of proxies.
     package static func open(
         _ location: BackupLocation, _ settings: S3Settings = S3Settings(),
-        environment: [String: String] = [:]
+        environment: [String: String] = [:], limits: StoreLimits = StoreLimits()
     ) throws(BackupError) -> any BackupStore {
         switch location {
-        case .directory(let path): BackupDirectory(path)
+        case .directory(let path): BackupDirectory(path, limits: limits)
         case .bucket(let name, let prefix):
-            try S3Bucket(name, prefix: prefix, settings, environment: environment)
+            try S3Bucket(name, prefix: prefix, settings, environment: environment, limits: limits)
         }
     }
 }

@@ -39,6 +39,31 @@ package struct BackupTask {
         }
     }
 
+    /// A database that is pinned until its last byte has been read. The file grows with every write
+    /// while it is pinned, so the pin must not wait for the store's response or the read-back.
+    private final class Pin: Sendable {
+        let image: Locked<BackupImage?>
+        let time: WallTime
+
+        init(_ image: BackupImage, at time: WallTime) {
+            self.image = Locked(image)
+            self.time = time
+        }
+
+        /// A view that does not itself pin the database; `nil` once that has been released.
+        var view: BackupImage? {
+            let facts = image.withLock { $0.map { ($0.size, $0.position) } }
+            guard let (size, position) = facts else { return nil }
+            return BackupImage(size: size, position: position) { offset, count in
+                let pinned = self.image.withLock { offset + count == size ? $0.take() : $0 }
+                guard let pinned else { preconditionFailure("the database is read only once") }
+                return try await pinned.read(offset, count)
+            } check: {
+                []
+            }
+        }
+    }
+
     /// The time between two log messages about the progress of a backup.
     private static let reportNanoseconds: UInt64 = 10_000_000_000
 
@@ -75,11 +100,11 @@ package struct BackupTask {
     /// - Returns: when the next one may be due.
     @discardableResult
     package mutating func run() async -> WallTime {
-        var image: BackupImage?
+        var pin: Pin?
         // The only error is a cancellation.
         _ = try? await procedure.wake(by: clock) { [self] query in
             do {
-                return try await perform(query, &image)
+                return try await perform(query, &pin)
             } catch {
                 // A stop of the member is no failure of the backup.
                 try Task.checkCancellation()
@@ -90,28 +115,35 @@ package struct BackupTask {
     }
 
     private func perform(
-        _ query: BackupProcedure.Query, _ image: inout BackupImage?
+        _ query: BackupProcedure.Query, _ pin: inout Pin?
     ) async throws -> BackupProcedure.Event? {
         switch query {
         case .list: return .backups(try await store.backups())
         case .readLineage: return .lineage(try await member.lineage())
         case .openDatabase:
+            let spare = await store.spareBytes()
             let opened = try await member.open()
-            image = opened
+            pin = Pin(opened, at: clock.now().wall)
             return .opened(
                 size: try BackupEncoder(opened, recipients: recipients).size,
-                corruption: try await opened.check()
-            )
+                corruption: try await opened.check(), spareBytes: spare)
         case .save(var name):
+            // A store may have reported that it is full only after the last byte.
+            guard let time = pin?.time, let image = pin?.view else {
+                return try await perform(.openDatabase, &pin)
+            }
+            // A restore trusts the name, so it must describe the pinned state.
+            name.time = CivilDate(unixSeconds: CivilDate(time).unixSeconds).wallTime
+            name.index = image.position?.index ?? name.index
+            name.revision = image.position?.revision ?? name.revision
             name.isEncrypted = !recipients.isEmpty
-            guard let opened = image else { preconditionFailure("the database is not open") }
-            let file = try await save(opened, as: name)
-            image = nil
-            return .saved(file)
+            return .saved(try await save(image, as: name))
         case .check(let file):
             try await store.check(file)
             return .done
-        case .reclaimSpace: return .free(bytes: await store.reclaimSpace())
+        case .reclaimSpace:
+            await store.reclaimSpace()
+            return .free(bytes: await store.spareBytes())
         case .remove(let file):
             try await store.remove(file)
             return .done

@@ -9,17 +9,20 @@ import RuntimeCore
 package struct BackupImage: Sendable {
     /// The size in bytes. Like that of every database, it is a multiple of 512.
     package let size: Int
+    /// The last Raft entry and the last revision of this state, if they are known.
+    let position: (index: UInt64, revision: Int64)?
     /// Returns `count` bytes of the database at `offset`.
     package let read: @Sendable (_ offset: Int, _ count: Int) async throws -> [UInt8]
     /// Returns the errors in the database; empty if it is consistent.
     package let check: @Sendable () async throws -> [String]
 
     package init(
-        size: Int,
+        size: Int, position: (index: UInt64, revision: Int64)? = nil,
         read: @escaping @Sendable (_ offset: Int, _ count: Int) async throws -> [UInt8],
         check: @escaping @Sendable () async throws -> [String]
     ) {
         self.size = size
+        self.position = position
         self.read = read
         self.check = check
     }

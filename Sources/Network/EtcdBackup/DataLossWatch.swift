@@ -33,8 +33,8 @@ package struct DataLossReport: Sendable, Hashable {
 /// or deletes anything. Use it from one task only.
 ///
 /// A cluster is reported if it has bootstrapped empty beside the backups of another line, as
-/// members do that have all lost their data, or if `BackupProcedure` finds that its revision went
-/// back.
+/// members do that have all lost their data, or if its revision went back behind a backup or an
+/// archive of its own cluster ID.
 package struct DataLossWatch: Sendable {
     private let store: any BackupStore
     private let metrics: BackupMetrics
@@ -67,6 +67,9 @@ package struct DataLossWatch: Sendable {
         guard isNewCluster == nil || metrics.reportsLoss || lineCount != otherLines else { return }
         let files = try await store.files()
         let lineage = try await lineage()
+        // A report names the line, which a forced new cluster has yet to choose.
+        if lineage.branch == 0 { return }
+        let isBehind = metrics.reportsLoss ? true : try await isBehind(lineage, files)
         otherLines = lineCount
         let backups = files.compactMap { BackupName($0.name) }
         let earlier = backups.filter { CivilDate($0.time).unixSeconds < startSeconds }.map(\.line)
@@ -85,10 +88,21 @@ package struct DataLossWatch: Sendable {
             metrics.lossReport = .absent
         } else if reported.contains(lineage.line) {
             raise(candidates: others.subtracting(reported))
-        } else if isNewCluster == true && followsOthers || metrics.reportsLoss {
+        } else if isNewCluster == true && followsOthers || isBehind {
             raise(candidates: others.subtracting(reported))
             try await store.write(report.fileName, text: "This line lacks the data of another.\n")
         }
+    }
+
+    /// Returns whether another line of the same cluster has writes that this line has not inherited.
+    private func isBehind(_ lineage: BackupLineage, _ files: [StoredFile]) async throws -> Bool {
+        for line in BackupLine.all(in: files.compactMap(StoredBackup.init))
+        where line.id != lineage.line && line.newest.name.cluster == lineage.clusterText {
+            if try await store.lastPeriod(of: line).revision > lineage.inheritedRevision {
+                return true
+            }
+        }
+        return false
     }
 
     /// - Parameter candidates: the lines that may have the lost data.
@@ -101,8 +115,8 @@ package struct DataLossWatch: Sendable {
             metadata: [
                 "url": "\(store.url)", "see": "troubleshooting.md#revision-went-back",
                 "recommended": .string(
-                    "if all members have lost their data, stop them, and run etcd-swift snapshot "
-                        + "restore \(choice)--move-aside"),
+                    "to get that data back, and discard all writes since, stop all members, and "
+                        + "run etcd-swift snapshot restore \(choice)--move-aside"),
             ])
     }
 }

@@ -11,6 +11,8 @@ package struct BackupError: Error, Sendable, Hashable, CustomStringConvertible {
         case corrupted
         /// The file is encrypted, and no given identity opens it.
         case noKey
+        /// The file is not encrypted, although it should be.
+        case unencrypted
         case other
     }
 

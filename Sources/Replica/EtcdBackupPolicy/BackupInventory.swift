@@ -9,6 +9,8 @@ struct BackupInventory: Sendable {
     /// How many bytes of earlier backups are verified again after each new backup. At least one
     /// backup is verified, whatever its size.
     private static let checkedBytesMax = 256 << 20
+    /// For how many more backups a store that keeps all of them should have room: a week of hours.
+    private static let backupsAhead = 168
 
     private let settings: BackupProcedure.Settings
     private let metrics: BackupMetrics
@@ -26,6 +28,7 @@ struct BackupInventory: Sendable {
     /// Backups that were reported as corrupted or missing.
     private var lost: Set<BackupName> = []
     private var hasLoggedRefusal = false
+    private var retentionFits = true
 
     init(_ settings: BackupProcedure.Settings, metrics: BackupMetrics, logger: Logger) {
         self.settings = settings
@@ -95,6 +98,24 @@ struct BackupInventory: Sendable {
             freed += backup.file.size
         }
         return (chosen, freed)
+    }
+
+    /// Warns once when the store is too small for the retention, long before the store is full.
+    mutating func checkRetention(backupBytes: Int, spareBytes: Int) {
+        let room = own.reduce(spareBytes) { $0 + $1.file.size }
+        // A new backup is saved before the oldest one is deleted.
+        let possible = max(0, room / backupBytes - 1)
+        let wanted =
+            settings.retention.count(by: settings.schedule) ?? own.count + Self.backupsAhead
+        defer { retentionFits = possible >= wanted }
+        guard possible < wanted, retentionFits else { return }
+        logger.warning(
+            "the backup retention does not fit into the store",
+            metadata: [
+                "url": "\(settings.url)", "room-for-backups": "\(possible)",
+                "backup-size": "\(SizeText.text(backupBytes))",
+                "recommended": "add space, use another disk, or keep fewer by --backup-retention",
+            ])
     }
 
     /// The advice for a full store: add space, or delete the other line that has been unused for

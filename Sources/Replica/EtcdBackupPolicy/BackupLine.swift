@@ -12,6 +12,11 @@ package struct BackupLine: Sendable {
     package var newest: StoredBackup { backups[backups.count - 1] }
     package var id: String { newest.name.line }
 
+    /// Returns the ID of the line of a cluster with this `LineageBranch`.
+    package static func id(cluster: UInt64, branch: UInt32) -> String {
+        String(branch ^ UInt32(truncatingIfNeeded: cluster), radix: 16)
+    }
+
     /// Groups backups into lines, sorted by the ID of the line.
     package static func all(in backups: [StoredBackup]) -> [BackupLine] {
         Dictionary(grouping: backups, by: \.name.line).sorted { $0.key < $1.key }.map {
@@ -51,10 +56,12 @@ package struct BackupLineage: Sendable {
     package var branch: UInt32
     /// Whether the cluster has bootstrapped without data, and is still in its first backup line.
     package let beganEmpty: Bool
+    /// The highest revision that the cluster can have in common with an earlier backup line.
+    package let inheritedRevision: Int64
 
     package init(
         cluster: UInt64, member: UInt64, index: UInt64, revision: Int64, branch: UInt32,
-        beganEmpty: Bool = false
+        beganEmpty: Bool = false, inheritedRevision: Int64? = nil
     ) {
         self.cluster = cluster
         self.member = member
@@ -62,15 +69,18 @@ package struct BackupLineage: Sendable {
         self.revision = revision
         self.branch = branch
         self.beganEmpty = beganEmpty
+        self.inheritedRevision = inheritedRevision ?? revision
     }
 
+    package var clusterText: String { String(cluster, radix: 16) }
+
     /// The ID of the backup line that this member continues.
-    package var line: String { String(branch ^ UInt32(truncatingIfNeeded: cluster), radix: 16) }
+    package var line: String { BackupLine.id(cluster: cluster, branch: branch) }
 
     /// Returns whether the named backup has this cluster's ID and a higher revision than this
     /// member.
     func isBehind(_ name: BackupName) -> Bool {
-        name.cluster == String(cluster, radix: 16) && name.revision > revision
+        name.cluster == clusterText && name.revision > revision
     }
 
     /// Returns the name of a backup of this state.
@@ -79,7 +89,7 @@ package struct BackupLineage: Sendable {
     func name(at time: WallTime, process: UInt32) -> BackupName {
         BackupName(
             time: CivilDate(unixSeconds: CivilDate(time).unixSeconds).wallTime,
-            cluster: String(cluster, radix: 16), line: line,
+            cluster: clusterText, line: line,
             writer: UInt64(process) << 32 | member & 0xFFFF_FFFF, index: index, revision: revision)
     }
 }

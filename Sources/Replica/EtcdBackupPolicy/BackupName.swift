@@ -8,17 +8,17 @@ package struct BackupName: Sendable, Hashable, CustomStringConvertible {
     package static let encryptedSuffix = ".age"
 
     /// When the backup was begun, in whole seconds.
-    package let time: WallTime
+    package var time: WallTime
     /// The IDs of the cluster and of the backup line, in hexadecimal.
     package let cluster: String
     package let line: String
     /// Identifies the process that made the backup: a random number in the high 32 bits, and the
     /// low 32 bits of its member ID.
     let writer: UInt64
-    /// The backup contains the Raft log at least up to `index`, and the keys at least up to
-    /// `revision`.
-    package let index: UInt64
-    package let revision: Int64
+    /// The last Raft entry and the last revision in the backup. A backup of an earlier release may
+    /// have some later ones.
+    package var index: UInt64
+    package var revision: Int64
     package var isEncrypted = false
 
     func isMade(by member: UInt64) -> Bool { (writer ^ member) & 0xFFFF_FFFF == 0 }

@@ -25,8 +25,8 @@ extension BackupProcedure {
         case readLineage
         /// Pin the current state of the database, and check it for corruption. Response: `opened`.
         case openDatabase
-        /// Save the pinned state, read the file back, and delete the file if it differs. After a
-        /// success, release the pinned state. Response: `saved`.
+        /// Save the pinned state, read the file back, and delete the file if it differs. Response:
+        /// `saved`, or `opened` if a failed attempt has released that state, and a new one is pinned.
         case save(BackupName)
         /// Read a file, and verify its SHA-256. Response: `done`.
         case check(StoredFile)
@@ -46,9 +46,11 @@ extension BackupProcedure {
         case backups([StoredBackup])
         case lineage(BackupLineage)
         /// The size that the backup will have, and the corruption that was found in the database.
-        case opened(size: Int, corruption: [String])
+        /// `spareBytes` is as for `free`.
+        case opened(size: Int, corruption: [String], spareBytes: Int? = nil)
         case saved(StoredFile)
-        /// The free bytes in the store; `nil` if they are not known.
+        /// The bytes that backups may still take; `nil` if they are not known. The number is
+        /// negative if the member is short of space on the same file system.
         case free(bytes: Int?)
         case failed(BackupError)
     }

@@ -107,6 +107,7 @@ package struct BackupProcedure: Procedure {
     private var earlyRemovals = 0
     /// The members under the alarm CORRUPT at the last attempt, so that each change is logged once.
     private var reportedSuspects: [UInt64] = []
+    private var idleReason = ""
 
     /// - Parameters:
     ///   - slot: returns the member's position and the number of voters; `nil` if it has no slot.
@@ -148,8 +149,13 @@ package struct BackupProcedure: Procedure {
         case (.checkingNewest(let newest, let name, let member), _):
             inventory.noteCheck(of: newest, error: error)
             guard error == nil else { return open(name, of: member) }
+            if newest.name.writer != name.writer {
+                explain(.info, "the store already has the backup of this interval")
+            }
             return owesRemoval ? removeExpired() : complete()
-        case (.opening(var draft), .opened(let size, let corruption)):
+        case (.opening(var draft), .opened(let size, let corruption, let spare)),
+            (.saving(var draft), .opened(let size, let corruption, let spare)):
+            if let spare { inventory.checkRetention(backupBytes: size, spareBytes: spare) }
             if let first = corruption.first {
                 return fail(
                     "the database of this member has \(corruption.count) errors, such as: \(first)")
@@ -201,7 +207,10 @@ package struct BackupProcedure: Procedure {
             requiredIndex = index
             completed = nil
         }
-        guard let (position, voters) = slot() else { return sleepBriefly() }
+        guard let (position, voters) = slot() else {
+            explain(.warning, "it is a learner, or has no leader; only voting members make backups")
+            return sleepBriefly()
+        }
         attempt.position = position
         attempt.voters = voters
         noteSuspects()
@@ -209,7 +218,10 @@ package struct BackupProcedure: Procedure {
         isAlone = now.monotonic >= aloneAt
         if completed == start, !(owesRemoval && isAlone) { return sleepUntilNextInterval() }
         let due = schedule.slot(position, of: voters, from: start)
-        if attempt.time < due, requiredIndex == nil { return sleep(until: due) }
+        if attempt.time < due, requiredIndex == nil {
+            if inherited == nil { explain(.info, "its first turn is at \(CivilDate(due).text())") }
+            return sleep(until: due)
+        }
         return request(.list, .listing)
     }
 
@@ -227,6 +239,14 @@ package struct BackupProcedure: Procedure {
         requiredIndex = nil
         earlyRemovals = 0
         return sleepUntilNextInterval()
+    }
+
+    /// Logs why this member makes no backup, unless the reason is the same as before.
+    private mutating func explain(_ level: Logger.Level, _ reason: String) {
+        if reason == idleReason { return }
+        idleReason = reason
+        logger.log(
+            level: level, "this member makes no backup now", metadata: ["reason": "\(reason)"])
     }
 
     private mutating func fail(_ reason: String) -> Step {
@@ -298,6 +318,7 @@ package struct BackupProcedure: Procedure {
     /// Begins a new backup line: proposes a branch to Raft, and schedules a retry for when the
     /// proposal should be applied.
     private mutating func beginLine(_ lineage: BackupLineage) -> Step {
+        explain(.info, "it waits until the cluster has committed a new backup line")
         if lineage.branch != 0 || branch == 0 { branch = .random(in: 1 ... .max, using: &random) }
         let next = min(now.wall.advanced(bySeconds: 1), schedule.slot(1, of: 9, from: now.wall))
         return sleep(
@@ -377,10 +398,11 @@ package struct BackupProcedure: Procedure {
         logger.info(
             "saved backup",
             metadata: [
-                "url": "\(settings.url)/\(file.name)", "revision": "\(draft.name.revision)",
+                "url": "\(settings.url)/\(file.name)", "revision": "\(backup.name.revision)",
                 "size": "\(SizeText.text(file.size))", "took": "\(seconds)s",
             ])
         inventory.add(backup)
+        idleReason = ""
         if hasTwin { return leave(draft.name.line) }
         return checkEarlier(inventory.dueForCheck[...])
     }
@@ -407,9 +429,12 @@ package struct BackupProcedure: Procedure {
         guard settings.retention != .all, earlyRemovals < Self.earlyRemovalsMax else {
             return giveUp(draft)
         }
+        var required = missing ?? draft.size / 2
+        // The member gets its own space back, even if the new backup will still not fit.
+        if let free, free < 0 { required = min(required, Limits.walSegmentBytes) }
         return makeRoom(
             Shortage(
-                draft: draft, wanted: missing ?? draft.size, required: missing ?? draft.size / 2,
+                draft: draft, wanted: missing ?? draft.size, required: required,
                 older: inventory.own))
     }
 

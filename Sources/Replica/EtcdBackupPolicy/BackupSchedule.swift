@@ -61,6 +61,15 @@ extension BackupSchedule.Retention {
     /// The number of backups that is kept in any case.
     static let minimum = 2
 
+    /// Returns how many backups are kept at least; `nil` if all are.
+    func count(by schedule: BackupSchedule) -> Int? {
+        switch self {
+        case .all: nil
+        case .newest(let count): max(Self.minimum, count)
+        case .age(let age): max(Self.minimum, Int(age / schedule.intervalNanoseconds))
+        }
+    }
+
     /// Returns the backups that are no longer kept.
     ///
     /// A retention by age also keeps at least as many backups as the schedule makes in the
@@ -71,17 +80,11 @@ extension BackupSchedule.Retention {
     func expired(
         _ backups: [StoredBackup], by schedule: BackupSchedule, at now: WallTime
     ) -> [StoredBackup] {
-        switch self {
-        case .all: return []
-        case .newest(let count): return backups.dropLast(max(Self.minimum, count))
-        case .age(let nanoseconds):
-            let due = Int(nanoseconds / schedule.intervalNanoseconds)
-            // A time in the future is wrong, and would keep its backup indefinitely.
-            let first = now.advanced(byNanoseconds: -nanoseconds)
-            let last = now.advanced(byNanoseconds: schedule.intervalNanoseconds)
-            return backups.dropLast(max(Self.minimum, due)).filter {
-                $0.name.time < first || $0.name.time > last
-            }
-        }
+        let older = Array(backups.dropLast(count(by: schedule) ?? backups.count))
+        guard case .age(let nanoseconds) = self else { return older }
+        // A time in the future is wrong, and would keep its backup indefinitely.
+        let first = now.advanced(byNanoseconds: -nanoseconds)
+        let last = now.advanced(byNanoseconds: schedule.intervalNanoseconds)
+        return older.filter { $0.name.time < first || $0.name.time > last }
     }
 }

@@ -45,6 +45,7 @@ extension Replica {
         BackupLineage(
             cluster: members.clusterID, member: members.localID.rawValue,
             index: status.applied.rawValue, revision: v3.reader.currentRevision,
-            branch: v3.lineage.branch.value, beganEmpty: v3.lineage.hasLineOfEmptyStart)
+            branch: v3.lineage.branch.value, beganEmpty: v3.lineage.hasLineOfEmptyStart,
+            inheritedRevision: v3.forcedRevision.withLock { $0 })
     }
 }

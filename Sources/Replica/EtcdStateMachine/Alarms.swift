@@ -91,6 +91,13 @@ package final class Alarms: Sendable {
         active.withLock { $0 = found }
     }
 
+    /// Deletes the alarms of these kinds from a database that no member uses, and returns them.
+    package static func remove(_ kinds: [AlarmType], from backend: Backend) -> [AlarmMember] {
+        let alarms = Alarms()
+        alarms.recover(from: backend)
+        return kinds.flatMap(alarms.list).filter { alarms.deactivate($0, in: backend) }
+    }
+
     private static func key(_ alarm: AlarmMember) -> Bytes {
         var bytes: [UInt8] = []
         alarm.encode(into: &bytes)

@@ -21,6 +21,9 @@ package final class V3ReadState: Sendable {
     package let quota: BackendQuota
     package let metrics = V3Metrics()
     package let comparisons = ComparisonPoints()
+    /// The revision at which a forced new cluster has left its former backup line; `nil` unless
+    /// this process has applied that entry.
+    package let forcedRevision = Locked<Int64?>(nil)
     private let downgradeState = Locked(DowngradeState())
     private let schema = Locked<SemanticVersion?>(nil)
     fileprivate let lineageRecord = Locked(LineageRecord())

@@ -13,7 +13,7 @@ package struct BackupReader: Sendable {
         /// The v3 keys to read, and their revision or 0 for the last one. `nil` reads all v2 keys
         /// instead.
         package var range: RangeRequest?
-        /// If `source` is a URL, selects the newest backup made at or before this time.
+        /// If `source` is a URL, selects the state at this time.
         package var time: WallTime?
         /// The ID of the cluster into which the keys will be written, in hexadecimal.
         package var cluster = ""

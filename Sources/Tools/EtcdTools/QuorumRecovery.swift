@@ -4,6 +4,8 @@
 //  prints a report. With `--from database` or `--from peers`, the member stays in its cluster.
 
 import EtcdBackend
+import EtcdBackup
+import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
@@ -20,6 +22,47 @@ struct QuorumRecovery {
     let directory: DataDirectory
     /// The member's new peer URLs; `nil` keeps the current ones.
     let peerURLs: [String]?
+    /// The end of the member's backup line, and the command that restores it; `nil` if not known.
+    var stored: (period: ArchivePeriod, command: String)?
+    var discardsNewer = false
+
+    /// Looks into the member's backup store. A store that fails must not hold up the recovery.
+    mutating func readStore(_ access: StoreAccess) async {
+        guard let record = BackupRecord(in: directory, PosixFileSystem()) else { return }
+        let url = access.member?["backup-url"] ?? record.url
+        do {
+            let store = try access.store(at: url, stallSeconds: StoreLimits.memberStallSeconds)
+            let lines = BackupLine.all(in: try await store.backups())
+            guard let line = lines.first(where: { $0.id == record.line }) else {
+                throw ToolError("\(url) has no backups of the line \(record.line)")
+            }
+            let command = "etcd-swift snapshot restore \(url) --line \(line.id) --move-aside"
+            stored = (try await store.lastPeriod(of: line), command)
+        } catch {
+            ToolOutput.note(
+                "cannot tell whether the backup store has newer writes than this member",
+                ["error": (error as? ToolError)?.message ?? "\(error)"], level: "warn")
+        }
+    }
+
+    /// Returns a line for the report if the store has entries that the WAL lacks. Throws instead,
+    /// unless `discardsNewer` is set.
+    private func checkStore(against opened: OpenedWAL) throws(ToolError) -> [String] {
+        guard let (period, command) = stored else { return [] }
+        let end = max(opened.snapshotMetadata.index, opened.entries.last?.index ?? 0).rawValue
+        // A former leader can have other, uncommitted entries at the same indexes.
+        let own = opened.entries.last { $0.index.rawValue == period.end }.map(EntryMark.init)
+        let differs = own != nil && own != period.lastSegment?.mark ?? own
+        guard period.end > end || differs else { return [] }
+        let loss =
+            "the backup store has entries that this member lacks: up to index \(period.end) and "
+            + "revision \(period.revision), while the WAL ends at index \(end)"
+        if discardsNewer { return ["\(loss); the recovered cluster discards them"] }
+        throw ToolError(
+            "\(loss). Nothing was changed.\nTo keep those writes, recover a member that has them, "
+                + "or restore them (see restore.md#from-scheduled-backups):\n  \(command)\n"
+                + "To continue without them, add --discard-newer.")
+    }
 
     /// Removes all other members from the cluster, and commits the whole WAL. Returns the lines of
     /// a report.
@@ -40,13 +83,14 @@ struct QuorumRecovery {
             let applied = survey.database?.applied ?? 0
             let before = max(opened.hardState.commit, applied)
             try checkKnown(opened, cluster, committed: before)
+            let loss = try checkStore(against: opened)
             let result = try Bootstrap.forceNewCluster(
                 &opened, applied: applied, peerURLs: peerURLs ?? [], movesTo: peerURLs,
                 requestID: SystemEntropy.seed())
             opened.wal.close()
             try RepairFiles(directory, in: PosixFileSystem()).continueAlone()
             try Ownership.restore(directory)
-            return report(result, local: opened.localID, before: before)
+            return loss + report(result, local: opened.localID, before: before)
         } catch {
             throw error as? ToolError ?? ToolError("\(error)")
         }
@@ -176,7 +220,7 @@ struct QuorumRecovery {
             .text(
                 "initial-advertise-peer-urls",
                 "New peer URLs of the member (default: its current peer URLs)"),
-        ], argumentsMax: 0,
+        ] + ProgramCommand.recoverOptions, argumentsMax: 0,
         body: { invocation in
             var urls: [String]?
             if invocation.isGiven("initial-advertise-peer-urls") {
@@ -191,10 +235,13 @@ struct QuorumRecovery {
             if ifRemoved, invocation.text("from") != "peers" {
                 throw ToolError("--if-removed needs --from peers", exitCode: ToolExit.badArguments)
             }
-            let recovery = QuorumRecovery(
+            var recovery = QuorumRecovery(
                 directory: DataDirectory(
                     root: invocation.text("data-dir"), walDirectory: invocation.text("wal-dir")),
-                peerURLs: urls)
+                peerURLs: urls, discardsNewer: invocation.isOn("discard-newer"))
+            if invocation.text("from") == "log" {
+                await recovery.readStore(try StoreAccess(invocation))
+            }
             let report =
                 switch invocation.text("from") {
                 case "log": try recovery.run()

@@ -16,7 +16,7 @@ enum FuzzTarget: String, CaseIterable, Sendable {
     case certificates, revocationList
     case http1Response, grpcResponse
     case log, snapshotFile, databasePages, databaseState, savedIndex
-    case ageHeader
+    case ageHeader, archiveSegment
 
     /// Parses the input. Returns for any input, and traps if an invariant is violated.
     ///
@@ -48,6 +48,7 @@ enum FuzzTarget: String, CaseIterable, Sendable {
         case .databaseState: return DatabaseFuzzing.state(input)
         case .savedIndex: return DatabaseFuzzing.savedIndex(input)
         case .ageHeader: return BackupFuzzing.ageHeader(input)
+        case .archiveSegment: return BackupFuzzing.archiveSegment(input)
         }
         return nil
     }

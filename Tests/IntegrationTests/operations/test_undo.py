@@ -650,11 +650,12 @@ def test_from_scheduled_backups(start, tmp_path):
 
 @pytest.mark.parametrize("api", [[], ["--v2"]], ids=["v3", "v2"])
 def test_backup_that_is_old_or_of_another_cluster(start, tmp_path, api):
-    member = start()
-    with Client(member.client) as client:
-        cluster = client.put("/k", "old").header.cluster_id
+    member = start(flags=["--backup-url", (tmp_path / "own").as_uri()])
+    ctl(member, "put", "/k", "old")
     member.put("/k", "old")
-    backup = tmp_path / f"etcd-20200101T000000Z-{cluster:x}-a-1-1-2.db"
+    scheduled = harness.eventually(lambda: next(tmp_path.glob("own/*.db"), None), 30, "a backup")
+    cluster, line = scheduled.name.split("-")[2:4]
+    backup = tmp_path / f"etcd-20200101T000000Z-{cluster}-{line}-1-1-2.db"
     ctl(member, "snapshot", "save", backup)
 
     def attempt(source, *flags, **more):
@@ -664,12 +665,11 @@ def test_backup_that_is_old_or_of_another_cluster(start, tmp_path, api):
         value = member.value("/k") if api else ctl(member, "get", "/k").stdout.split()[1]
         assert value == ("new" if result.returncode else "old")
         return result
-    assert "1h2m0s older" in attempt(tmp_path, "--to", "2020-01-01T01:02Z", "--yes").stdout
-    assert backup.name in attempt(tmp_path, "--to", "2020-01-02T00:00Z", "--yes", code=1).stderr
-    assert "24h0m0s older" in attempt(tmp_path, "--to", "2020-01-02T00:00Z", data="y\n").stdout
-    foreign = backup.rename(tmp_path / "etcd-20200101T000000Z-123-a-1-1-2.db")
-    assert "--line a" in attempt(tmp_path, "--yes", code=1).stderr
-    attempt(tmp_path, "--line", "a", "--yes")
+    assert backup.name in attempt(tmp_path, "--to", "2020-01-01T01:02Z", "--yes", code=1).stderr
+    assert "--keep-new" in attempt(tmp_path, "--to", "2020-01-02T00:00Z", data="y\n", code=1).stderr
+    foreign = backup.rename(tmp_path / backup.name.replace(cluster, f"123{cluster[-8:]}"))
+    assert f"--line {line}" in attempt(tmp_path, "--yes", code=1).stderr
+    attempt(tmp_path, "--line", line, "--yes")
     attempt(foreign, "--yes")
 
 

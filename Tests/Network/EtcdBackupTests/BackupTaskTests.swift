@@ -1,6 +1,7 @@
 //  Scheduled backups of several members in one directory, by a manual clock.
 
 import EtcdConfig
+import Glibc
 import Logging
 import Raft
 import RuntimeCore
@@ -92,6 +93,19 @@ private final class LoneLineage: Sendable {
         }
         await #expect(throws: BackupError.self) { try await write.value }
         #expect(try PosixFileSystem().list(place.path) == [])
+    }
+
+    @Test("A directory that hangs is an error")
+    func hungDirectory() async throws {
+        let pipe = "\(place.path)/pipe"
+        #expect(mkfifo(pipe, 0o600) == 0)
+        defer { close(open(pipe, O_RDWR)) }
+        var limits = StoreLimits()
+        limits.stallSeconds = [1]
+        let error = await #expect(throws: BackupError.self) {
+            try await BackupDirectory(place.path, limits: limits).read("pipe", at: 0, count: 1)
+        }
+        #expect(error?.description.contains("no response for 1 s") == true)
     }
 
     @Test("Every hour of a week has one backup, although leaders change and members are down")

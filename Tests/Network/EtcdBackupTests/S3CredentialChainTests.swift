@@ -95,6 +95,18 @@ private final class RoleServers: Sendable {
         #expect(servers.requests.isEmpty)
     }
 
+    @Test("The operator's own AWS settings do not affect the file of the settings")
+    func namedFile() async throws {
+        _ = try write("[default]\nrole_arn = r\naws_session_token = t\n", to: ".aws/config")
+        let file = try write("[default]\n\(keys("first"))[second]\n\(keys("second"))", to: "keys")
+        for (profile, key) in [("default", "first"), ("unrelated", "first"), ("second", "second")] {
+            let chain = chain(["HOME": place.path, "AWS_PROFILE": profile], file: file)
+            #expect(
+                try await chain.current()
+                    == S3Credentials(accessKey: key, secretKey: "a=b", sessionToken: nil))
+        }
+    }
+
     @Test("Each kind of role is requested by its protocol, and only STS through a proxy")
     func protocols() async throws {
         let token = try write("a+b\n", to: "token")

@@ -33,13 +33,9 @@ import Testing
     private func restore(_ choose: (LineArchive) async throws -> RestorePoint = { try $0.latest() })
         async throws -> ArchiveReplay
     {
-        let url = "http://a:1"
-        let cluster = try InitialCluster(name: "a", cluster: "a=\(url)", token: "t", peerURLs: url)
         let path = "\(place.root)/\(UInt64.random(in: 0 ... .max)).db"
-        _ = try await SnapshotRestore(
-            source: "", members: .given(cluster), skipsDigest: false, givenBump: 0
-        )
-        .reach(choose(member.archive()), in: member.store, at: path)
+        let archive = try await member.archive()
+        _ = try await archive.reach(choose(archive), at: path)
         return try ArchiveReplay(path, in: PosixFileSystem(), rules: ArchiveSegment.Rules())
     }
 
@@ -52,9 +48,7 @@ import Testing
 
     private func outcome(at second: Int64) async -> String {
         await outcome {
-            try await $0.point(at: ManualClock.start.wall.advanced(bySeconds: second)) {
-                try await member.store.read($0, identities: [])
-            }
+            try await $0.point(at: ManualClock.start.wall.advanced(bySeconds: second))
         }
     }
 
@@ -226,7 +220,7 @@ import Testing
             try await member.store.write("\(name)", size: bytes.count) { _, _ in bytes }
         }
         for result in await [
-            outcome(), outcome(at: 16), outcome(at: 29), outcome(at: 99),
+            outcome(), outcome(at: 16), outcome(at: 29), outcome(at: 30),
             outcome { try $0.point(revision: 6) },
         ] {
             #expect(result.contains(error) && result.contains("is --index 4"), "\(result)")
@@ -237,9 +231,10 @@ import Testing
     @Test("A time selects the entries up to it, unless a clock has shown it twice")
     func times() async throws {
         try await addSegments(2)
-        for (second, index) in [(1, 1), (2, 2), (3, 3), (14, 4), (15, 5), (500, 7)] {
+        for (second, index) in [(1, 1), (2, 2), (3, 3), (14, 4), (15, 5), (17, 7)] {
             #expect(await outcome(at: Int64(second)) == "\(index)")
         }
+        #expect(await outcome(at: 500).contains("the archive ends before it"))
         #expect(await outcome(at: 0).contains("the oldest backup"))
         member.put(1)
         member.skew = -20

@@ -34,10 +34,18 @@ final class ArchivingMember {
     /// Is added to the IDs of requests, which differ between a cluster and its copy.
     var idOffset: UInt64 = 0
     private var seconds: Int64 = 0
+    private var log: [Entry] = []
+    /// The last entry that this member has replayed at its startup, and so has applied late.
+    private var replayed: LogIndex = 0
     private var role: ApplyRole
     private var procedure: ArchiveProcedure
 
-    init(_ place: ToolDirectory, bufferBytes: Int = ArchiveBuffer.standardBytes) throws {
+    /// - Parameter former: the process before a restart, whose entries this one replays.
+    init(
+        _ place: ToolDirectory, bufferBytes: Int = ArchiveBuffer.standardBytes,
+        idOffset: UInt64 = 0, after former: ArchivingMember? = nil
+    ) throws {
+        self.idOffset = idOffset
         store = try BackupStores.open(.directory("\(place.root)/store"))
         status = ArchiveStatus(
             ArchiveBuffer(bytesMax: bufferBytes), intervalNanoseconds: 10_000_000_000,
@@ -49,7 +57,14 @@ final class ArchivingMember {
         procedure = ArchiveProcedure(
             status, random: RandomSource(seed: 1), logger: .silent, delay: { 1 },
             lineage: { [replica = fixture.replica] in replica.backupLineage })
-        apply(.clusterVersionSet("3.5.0"))
+        guard let former else {
+            apply(.clusterVersionSet("3.5.0"))
+            return
+        }
+        seconds = former.seconds + 5
+        log = former.log
+        replayed = LogIndex(former.lineage.index)
+        run(.entries(log))
     }
 
     var lineage: BackupLineage { fixture.replica.backupLineage }
@@ -69,7 +84,8 @@ final class ArchivingMember {
             var data: [UInt8] = []
             let header = RequestHeader(id: index + idOffset, username: "", authRevision: 0)
             InternalRaftRequest(header: header, kind: kind).encode(into: &data)
-            run(.entries([Entry(term: 2, index: LogIndex(index), data: Bytes(data))]))
+            log.append(Entry(term: 2, index: LogIndex(index), data: Bytes(data)))
+            run(.entries(log.suffix(1)))
         }
     }
 
@@ -112,6 +128,10 @@ final class ArchivingMember {
             return .files(try await store.archive(of: line, from: index))
         case .save(var segment):
             segment = fixture.replica.withoutCredentials(segment)
+            // Without consensus, the member never publishes itself, which ends its catching up.
+            for (position, each) in segment.entries.enumerated() {
+                segment.entries[position].isLate = each.entry.index <= replayed
+            }
             let file = try await store.save(SegmentFile(segment, recipients: []))
             guard corruptsUploads else { return .saved(file) }
             try await store.write(file.name, text: "garbage")
@@ -126,7 +146,7 @@ final class ArchivingMember {
     }
 
     func archive() async throws -> LineArchive {
-        try await LineArchive(BackupLine.all(in: store.backups())[0], in: store)
+        try await LineArchive(BackupLine.all(in: store.backups())[0], in: store, BackupDownload())
     }
 }
 

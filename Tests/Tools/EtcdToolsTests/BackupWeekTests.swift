@@ -8,6 +8,7 @@ import EtcdDataDirectory
 import EtcdMVCC
 import EtcdProto
 import EtcdStateMachine
+import Raft
 import RuntimeCore
 import RuntimePosix
 import TestSupport
@@ -85,6 +86,8 @@ private final class Week {
                 model[key] = value
             }
         }
+        let index = LogIndex(UInt64(keys.reader.currentRevision))
+        DatabaseRecords.setApplied(index, 2, ConfState(), in: backend)
         try backend.commit()
         states.append(model)
         _ = await task.run()
@@ -112,16 +115,18 @@ private final class Week {
 
 @Suite(.oneAtATime) struct BackupWeekTests {
     @Test("After a wrong clock, the latest backup is that of the last entry, and no time selects")
-    func wrongClock() throws {
+    func wrongClock() async throws {
         let backups = [("2026", 1), ("2099", 2), ("2027", 3)].compactMap { year, index in
             StoredBackup(
                 StoredFile(name: "etcd-\(year)0101T000000Z-1-1-1-\(index)-9.db", size: 0))
         }
         let line = try BackupSource.line("", of: backups.map(\.file), in: "")
-        #expect(try BackupSource.select("latest", from: line) == backups[2])
-        #expect(try BackupSource.select("2026-06-01T00:00Z", from: line) == backups[0])
-        #expect(throws: (any Error).self) {
-            try BackupSource.select("2028-01-01T00:00Z", from: line)
+        let store = try BackupStores.open(.directory(ToolDirectory().root))
+        let archive = try await LineArchive(line, in: store, BackupDownload())
+        #expect(try archive.latest().backups == [backups[2]])
+        #expect(try await archive.point(at: backups[0].name.time).backups == [backups[0]])
+        await #expect(throws: (any Error).self) {
+            try await archive.point(at: backups[2].name.time)
         }
     }
 
@@ -154,11 +159,11 @@ private final class Week {
         #expect(week.lost == damages.count)
 
         let line = try BackupSource.line("", of: await week.store.files(), in: week.url)
+        let archive = try await LineArchive(line, in: week.store, BackupDownload())
         let restored = "\(week.place.root)/restored.db"
         for (hour, state) in week.states.enumerated() {
             let time = ManualClock.start.advanced(byMilliseconds: UInt64(hour) * 3_600_000).wall
-            let text = CivilDate(time).text()
-            let backup = try #require(try BackupSource.select(text, from: line))
+            let backup = try await archive.point(at: time).backups[0]
             var image: [UInt8] = []
             try await week.store.readDatabase(backup.file, identities: []) { image += $1 }
             try files.write(image, to: restored)

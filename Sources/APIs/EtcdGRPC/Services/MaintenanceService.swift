@@ -136,7 +136,7 @@ package enum MaintenanceService {
         call.waitWithoutID(on: handler, timeoutMilliseconds: nil) { address in
             handler.maintenance.openDatabase(address: address)
         } then: { reply in
-            guard case .database(let database) = reply else {
+            guard case .database(let database, _, _) = reply else {
                 return call.fail(ServerError.unknownMethod)
             }
             DatabaseStream(

@@ -64,22 +64,33 @@ extension ProgramCommand {
                     + "\(MemberSettings.packagedFile).", placeholder: "PATH")
         ] + S3Settings.flags
 
-    package static let identityOption = ToolFlag.list(
-        "identity-file", "Files of age-keygen with the secret keys for encrypted backups.")
+    /// The options of the commands that read encrypted backups.
+    package static let keyOptions: [ToolFlag] = [
+        .list("identity-file", "Files of age-keygen with the secret keys for encrypted backups."),
+        .boolean("allow-unencrypted", "Use unencrypted files where encrypted ones are expected."),
+    ]
+
+    /// The options with which `recover` compares the member with its backups.
+    package static let recoverOptions =
+        [.boolean("discard-newer", "Recover even if the backup store has newer writes.")]
+        + storeOptions
 
     /// The options of `snapshot restore` that etcdutl lacks, besides those that select a backup.
-    package static let memberRestoreOptions: [ToolFlag] = [
-        identityOption,
-        .boolean("move-aside", "Keep existing data in a subdirectory, and restore in its place."),
-        .boolean("dry-run", "Download and verify the backup, print a report, and change nothing."),
-    ]
+    package static let memberRestoreOptions: [ToolFlag] =
+        keyOptions + [
+            .boolean(
+                "move-aside", "Keep existing data in a subdirectory, and restore in its place."),
+            .boolean("discard-newer", "Restore even if the other members still serve clients."),
+            .boolean(
+                "dry-run", "Download and verify the backup, print a report, and change nothing."),
+        ]
 
     /// The options of `snapshot restore` for point-in-time recovery.
     package static let restorePointOptions: [ToolFlag] = [
         .text(
             "at",
             "With a URL, restore the state at this time, such as 2026-12-22T07:00Z. Without an "
-                + "archive, that is the newest backup made by then.", initial: "latest",
+                + "archive, it must be the time of a backup.", initial: "latest",
             placeholder: "TIME"),
         .unsigned(
             "revision", "With a URL, restore the state right after this revision was written."),

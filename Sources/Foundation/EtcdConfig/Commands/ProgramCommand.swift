@@ -54,9 +54,8 @@ package enum ProgramCommand {
                     use: "list [URL] [options]",
                     short: "List the backups in a directory or an S3-compatible store.",
                     flags: [
-                        .boolean("check", "Read every backup, and check it for corruption."),
-                        identityOption,
-                    ] + storeOptions),
+                        .boolean("check", "Verify every backup, and replay the archive.")
+                    ] + keyOptions + storeOptions),
                 ToolCommand(
                     use: "remove [URL] --line ID [options]",
                     short: "Delete the backups of a backup line that is no longer in use. A backup "
@@ -97,7 +96,7 @@ package enum ProgramCommand {
                     "initial-advertise-peer-urls",
                     "New peer URLs of the member; its current ones by default.", placeholder: "URLS"
                 )
-            ]),
+            ] + recoverOptions),
         ToolCommand(
             use: "defrag --data-dir DIR",
             short: "Defragment the database of a stopped member, to free disk space.",

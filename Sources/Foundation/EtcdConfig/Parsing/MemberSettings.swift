@@ -32,6 +32,9 @@ package struct MemberSettings: Sendable {
             if entries.contains(where: { $0.key == "AWS_ACCESS_KEY_ID" }) {
                 variables["AWS_SESSION_TOKEN"] = nil
             }
+            if entries.contains(where: { $0.key == "AWS_ENDPOINT_URL" }) {
+                variables["AWS_ENDPOINT_URL_S3"] = nil
+            }
             for entry in entries where entry.key.hasPrefix("AWS_") || variables[entry.key] == nil {
                 variables[entry.key] = entry.value
             }

@@ -12,10 +12,15 @@ import RuntimePosix
 
 /// A backup store in an S3 bucket.
 final class S3Bucket: BackupStore {
-    /// The time for sending or receiving one part, and for the store to join the parts of a file.
-    private static let timeout = TimeAmount.minutes(3)
-    /// The time for a request to this machine's service for credentials.
-    private static let localTimeout = TimeAmount.seconds(5)
+    /// Sends one request. If `isLocal` is true, no proxy is used.
+    private typealias Exchange =
+        @Sendable (HTTPClientRequest, _ isLocal: Bool, _ stallSeconds: Int64) async throws ->
+        HTTPClientResponse
+
+    /// The time for the store to join the parts of a file.
+    private static let joinSeconds: Int64 = 180
+    /// The time for a request to a service for credentials.
+    private static let credentialsSeconds: Int64 = 10
     private static let attemptsMax = 4
 
     let url: String
@@ -24,11 +29,13 @@ final class S3Bucket: BackupStore {
     private let region: String
     private let address: Locked<S3Address>
     private let credentials: S3CredentialChain
-    private let exchange: S3CredentialChain.Send
+    private let exchange: Exchange
+    private let limits: StoreLimits
 
-    init(_ bucket: String, prefix: String, _ settings: S3Settings, environment: [String: String])
-        throws(BackupError)
-    {
+    init(
+        _ bucket: String, prefix: String, _ settings: S3Settings, environment: [String: String],
+        limits: StoreLimits
+    ) throws(BackupError) {
         func given(_ setting: String) -> String? { setting.isEmpty ? nil : setting }
         let environment = environment.filter { !$0.value.isEmpty }
         let profile = try? S3Profile(credentialsFile: settings.credentialsFile, environment)
@@ -49,25 +56,26 @@ final class S3Bucket: BackupStore {
         self.url = url
         self.prefix = prefix.isEmpty ? "" : "\(prefix)/"
         self.region = region
+        self.limits = limits
         address = Locked(S3Address(endpoint: endpoint, bucket: bucket, style: settings.style))
         credentials = S3CredentialChain(
             settings, environment: environment, region: region, clock: SystemClock(),
-            send: exchange)
+            send: { [exchange] in try await exchange($0, $1, Self.credentialsSeconds) })
     }
 
     /// Returns a function that sends requests with the CAs and the proxies of the environment.
-    private static func sender(_ environment: [String: String]) throws -> S3CredentialChain.Send {
+    private static func sender(_ environment: [String: String]) throws -> Exchange {
         var tls = TLSOptions()
         tls.trustedCAFile = environment["AWS_CA_BUNDLE"] ?? environment["SSL_CERT_FILE"] ?? ""
         tls.dials = !tls.trustedCAFile.isEmpty
         let loops = MultiThreadedEventLoopGroup.singleton
         let client = HTTPClient(loops: loops, tls: try TLSContext(tls))
         let proxies = HTTPProxyChoice(environment: environment)
-        return { request, isLocal in
+        return { request, isLocal, seconds in
             var request = request
             request.proxy = isLocal ? nil : try proxies.proxy(for: request.origin)
             return try await client.execute(
-                request, on: loops.next(), timeout: isLocal ? localTimeout : timeout,
+                request, on: loops.next(), timeout: .seconds(seconds),
                 maximumBody: BackupTransfer.partBytes + 1 << 20
             ).get()
         }
@@ -85,7 +93,8 @@ final class S3Bucket: BackupStore {
         var files: [StoredFile] = []
         var query = ["list-type": "2", "delimiter": "/", "prefix": self.prefix + prefix]
         query["start-after"] = after.map { self.prefix + $0 }
-        while true {
+        var sent: Set<[String: String]> = []
+        while sent.insert(query).inserted {
             let page = try await send(S3Request(method: "GET", path: "/", query: query))
             let text = String(buffer: page.body)
             guard text.contains("</ListBucketResult>") else {
@@ -101,11 +110,13 @@ final class S3Bucket: BackupStore {
                 files.append(file)
             }
             guard text.xmlElement("IsTruncated") == "true" else { return files }
-            guard let last = files.last, query["start-after"] != self.prefix + last.name else {
-                throw BackupError("\(url): the store does not continue the list of files")
+            // A page may be empty, for example if it covers only delete markers.
+            query["continuation-token"] = text.xmlElement("NextContinuationToken")
+            if query["continuation-token"] == nil, let last = files.last {
+                query["start-after"] = self.prefix + last.name
             }
-            query["start-after"] = self.prefix + last.name
         }
+        throw BackupError("\(url): the store does not continue the list of files")
     }
 
     func write(
@@ -150,11 +161,12 @@ final class S3Bucket: BackupStore {
             try await send(
                 S3Request(
                     method: "POST", path: path, query: ["uploadId": upload],
-                    body: Array(body.utf8)))
+                    body: Array(body.utf8)), stallSeconds: [Self.joinSeconds])
         } catch {
             // Abort the upload, or the store would keep its parts indefinitely.
             _ = try? await send(
-                S3Request(method: "DELETE", path: path, query: ["uploadId": upload]))
+                S3Request(method: "DELETE", path: path, query: ["uploadId": upload]),
+                stallSeconds: [limits.stallSeconds[0]])
             throw error
         }
     }
@@ -172,7 +184,9 @@ final class S3Bucket: BackupStore {
     }
 
     /// Frees nothing. A lifecycle rule of the bucket must delete incomplete uploads.
-    func reclaimSpace() async -> Int? { nil }
+    func reclaimSpace() async {}
+
+    func spareBytes() async -> Int? { nil }
 
     private func path(_ name: String) -> String { "/\(prefix)\(name)" }
 
@@ -181,14 +195,17 @@ final class S3Bucket: BackupStore {
     /// Signs and sends a request, whose path is relative to the bucket. Retries with growing pauses
     /// after network errors, server errors, status 429 and expired credentials.
     @discardableResult
-    private func send(_ request: S3Request) async throws(BackupError) -> HTTPClientResponse {
+    private func send(_ request: S3Request, stallSeconds: [Int64]? = nil) async throws(BackupError)
+        -> HTTPClientResponse
+    {
+        var timeouts = stallSeconds ?? limits.stallSeconds
         var attempt = 1
         while true {
             let signed = httpRequest(request, try await credentials.current())
             let failure: BackupError
             var isFinal = false
             do {
-                let response = try await exchange(signed, false)
+                let response = try await exchange(signed, false, timeouts[0])
                 // The store may report a late error in a response that began as a success.
                 let isLate =
                     request.method == "POST" && String(buffer: response.body).contains("<Error>")
@@ -207,6 +224,11 @@ final class S3Bucket: BackupStore {
                     isFinal =
                         isFull || (300..<500).contains(response.status) && response.status != 429
                 }
+            } catch let error as HTTPClientError where error.kind == .timeout {
+                failure = BackupError(
+                    "\(url): \(error): no progress for \(timeouts.removeFirst()) s")
+                isFinal = timeouts.isEmpty
+                if !isFinal { limits.reportStall(failure) }
             } catch {
                 failure = BackupError(url, error)
             }
@@ -250,6 +272,9 @@ extension String {
         guard let start = firstRange(of: "<\(name)>"),
             let end = self[start.upperBound...].firstRange(of: "</\(name)>")
         else { return nil }
-        return String(self[start.upperBound..<end.lowerBound])
+        let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&amp;", "&")]
+        return entities.reduce(String(self[start.upperBound..<end.lowerBound])) {
+            $0.replacing($1.0, with: $1.1)
+        }
     }
 }

@@ -23,10 +23,11 @@ struct S3Credentials: Sendable, Hashable {
 /// One section of AWS's shared files, `~/.aws/config` and `~/.aws/credentials`.
 struct S3Profile {
     /// The value of `AWS_PROFILE`, or `default`.
-    let name: String
+    private(set) var name: String
     private var values: [String: String] = [:]
 
-    /// Reads the profile from both files.
+    /// Reads the profile from both files, or from `credentialsFile` alone unless that is empty. If
+    /// `credentialsFile` lacks the profile of `AWS_PROFILE`, its default profile is used.
     ///
     /// - Throws: if a file that a setting or a variable names cannot be read. As in AWS's SDKs,
     ///   that of a variable may be missing.
@@ -40,11 +41,16 @@ struct S3Profile {
             return environment["HOME"].flatMap { try? files.readToEnd("\($0)/.aws/\(name)") } ?? []
         }
         do {
-            add(try read("AWS_CONFIG_FILE", otherwise: "config"))
-            add(
-                try credentialsFile.isEmpty
-                    ? read("AWS_SHARED_CREDENTIALS_FILE", otherwise: "credentials")
-                    : files.readToEnd(credentialsFile))
+            if credentialsFile.isEmpty {
+                add(try read("AWS_CONFIG_FILE", otherwise: "config"))
+                add(try read("AWS_SHARED_CREDENTIALS_FILE", otherwise: "credentials"))
+                return
+            }
+            let content = try files.readToEnd(credentialsFile)
+            for section in [name, "default"] where isEmpty {
+                name = section
+                add(content)
+            }
         } catch {
             throw BackupError("cannot read the credentials for the S3 store: \(error)")
         }

@@ -10,7 +10,6 @@ import EtcdReplica
 import EtcdRequests
 import EtcdStateMachine
 import EtcdTransport
-import Glibc
 import Logging
 import NIOPosix
 import RuntimeCore
@@ -74,10 +73,10 @@ extension MemberBackups {
             case .catchUp: _ = try await backupLineage()
             case .save(let segment):
                 let file = try await NIOThreadPool.singleton.runIfActive {
-                    try checkSpace()
-                    return try SegmentFile(
+                    try SegmentFile(
                         replica.withoutCredentials(segment), recipients: settings.recipients)
                 }
+                try await checkSpace(in: store, for: file)
                 return .saved(try await store.save(file))
             case .close(let line):
                 try await store.write(
@@ -93,23 +92,16 @@ extension MemberBackups {
         }
     }
 
-    /// Throws if a backup directory has no space to spare. Segments must leave room for the next
-    /// backups, without which nothing is ever deleted, and for the WAL on the same file system.
-    private func checkSpace() throws(BackupError) {
-        func device(of path: String) -> dev_t? {
-            var info = stat()
-            return stat(path, &info) == 0 ? info.st_dev : nil
+    /// Throws if the store has no space to spare. Segments must leave room for the next backups,
+    /// without which nothing is ever deleted.
+    private func checkSpace(in store: any BackupStore, for file: SegmentFile) async throws {
+        let reserve = 2 * replica.v3.backend.sizeBytes
+        guard let spare = await store.spareBytes(), spare - file.bytes.count < reserve else {
+            return
         }
-        guard case .directory(let path) = settings.location,
-            let free = PosixFileSystem().availableBytes(at: path)
-        else { return }
-        let isShared = dataPaths.contains { device(of: $0) == device(of: path) }
-        let reserve = 2 * replica.v3.backend.sizeBytes + (isShared ? 8 * Limits.walSegmentBytes : 0)
-        if free > reserve { return }
         throw BackupError(
-            "\(path) has \(SizeText.text(free)) free, and the archive leaves "
-                + "\(SizeText.text(reserve)) for backups"
-                + (isShared ? " and the member's data" : ""),
-            kind: .full)
+            "apart from what the member's data needs, \(store.url) has "
+                + "\(SizeText.text(max(0, spare))) free, and the archive leaves "
+                + "\(SizeText.text(reserve)) for backups", kind: .full)
     }
 }

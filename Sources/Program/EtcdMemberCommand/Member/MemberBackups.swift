@@ -4,11 +4,14 @@ import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdPeerServices
 import EtcdProcessSupport
 import EtcdReplica
 import EtcdRequests
+import EtcdStateMachine
 import EtcdTransport
+import Glibc
 import Logging
 import NIOCore
 import NIOPosix
@@ -22,8 +25,7 @@ struct MemberBackups: Sendable {
     let metrics: BackupMetrics
     /// `nil` without an archive.
     let archive: ArchiveStatus?
-    /// The directories of the member's database and WAL.
-    let dataPaths: [String]
+    let directory: DataDirectory
     let replica: Replica
     let transport: PeerTransport
     let handler: RequestHandler
@@ -63,6 +65,7 @@ struct MemberBackups: Sendable {
                 store: store, metrics: metrics, clock: clock, logger: logger, lineage: backupLineage
             )
             await withDiscardingTaskGroup { group in
+                group.addTask { await recordLine(in: store) }
                 group.addTask { await run(watch) }
                 group.addTask { await extendArchive(in: store) }
                 await makeBackups(in: store)
@@ -72,8 +75,65 @@ struct MemberBackups: Sendable {
     }
 
     func openStore() throws(BackupError) -> any BackupStore {
-        try BackupStores.open(
-            settings.location, settings.s3, environment: ProcessEnvironment.variables)
+        var limits = StoreLimits()
+        limits.stallSeconds = StoreLimits.memberStallSeconds
+        limits.reportStall = {
+            logger.warning("the backup store does not respond", metadata: ["error": "\($0)"])
+        }
+        limits.reservedBytes = reservedBytes
+        return try BackupStores.open(
+            settings.location, settings.s3, environment: ProcessEnvironment.variables,
+            limits: limits)
+    }
+
+    /// Returns how many more bytes the member's own files may need on the file system of `path`.
+    private func reservedBytes(at path: String) -> Int {
+        var bytes = 0
+        if Self.sizeOfFileSystem(with: path, and: directory.wal) != nil {
+            let files = PosixFileSystem()
+            let present = ((try? files.list(directory.wal)) ?? []).reduce(0) {
+                $0 + ((try? files.info("\(directory.wal)/\($1)"))?.size ?? 0)
+            }
+            // Up to four segments follow the last snapshot, and two more files are being prepared.
+            let segments = min(max(4, replica.configuration.maxWALs), 1 << 20) + 2
+            bytes += max(0, segments * Limits.walSegmentBytes - present)
+        }
+        if let size = Self.sizeOfFileSystem(with: path, and: directory.snapshots) {
+            // One half is for the growth until the next backup, and one for a received snapshot.
+            let quota = Int(replica.v3.quota.bytes ?? .max)
+            bytes += 2 * max(replica.v3.backend.sizeBytes, min(quota, size / 20))
+        }
+        return bytes
+    }
+
+    /// Returns the size of the file system in bytes; `nil` unless both paths share its free space.
+    private static func sizeOfFileSystem(with path: String, and other: String) -> Int? {
+        var (first, second) = (statvfs(), statvfs())
+        var (firstFile, secondFile) = (stat(), stat())
+        guard statvfs(path, &first) == 0, statvfs(other, &second) == 0,
+            stat(path, &firstFile) == 0, stat(other, &secondFile) == 0
+        else { return nil }
+        // Subvolumes and overlays have their own device numbers, but the same free space, apart
+        // from the writes between the two calls.
+        let free = [first, second].map { Int(clamping: $0.f_bavail &* $0.f_frsize) }
+        guard firstFile.st_dev == secondFile.st_dev || abs(free[0] - free[1]) <= 1 << 20 else {
+            return nil
+        }
+        return Int(clamping: second.f_blocks &* second.f_frsize)
+    }
+
+    /// Keeps the `BackupRecord` up to date.
+    private func recordLine(in store: any BackupStore) async {
+        var saved = BackupRecord(in: directory, PosixFileSystem())
+        while !Task.isCancelled {
+            if let record = BackupRecord(replica.backupLineage, url: store.url), record != saved {
+                saved = try? await NIOThreadPool.singleton.runIfActive {
+                    try record.write(to: directory, PosixFileSystem())
+                    return record
+                }
+            }
+            try? await Task.sleep(for: .milliseconds(500))
+        }
     }
 
     func writeMetrics(into text: inout MetricsText) {
@@ -122,11 +182,11 @@ struct MemberBackups: Sendable {
     }
 
     private func openBackup() async throws -> BackupImage {
-        guard let database = await queries.database() else {
+        guard let (database, index, revision) = await queries.database() else {
             throw BackupError("the member cannot read its database at the moment")
         }
         return BackupImage(
-            size: database.imageBytes,
+            size: database.imageBytes, position: (index, revision),
             read: { offset, count in
                 try await NIOThreadPool.singleton.runIfActive {
                     try [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in

@@ -112,7 +112,7 @@ struct MemberComponents: Sendable {
                     ArchiveStatus(
                         $0, intervalNanoseconds: settings.archiveNanoseconds ?? 0, backups: metrics)
                 },
-                dataPaths: [replica.configuration.snapshotDirectory, config.walDirectory],
+                directory: DataDirectory(config),
                 replica: replica, transport: transport, handler: handler, loop: loops.next(),
                 clock: clock, logger: logger)
         } else {

@@ -16,7 +16,7 @@ package struct SegmentName: Sendable, Hashable, CustomStringConvertible {
     package let start: WallTime
     package let end: WallTime
     /// The mark of the last entry.
-    let mark: EntryMark
+    package let mark: EntryMark
     /// The CRC-32C of the whole file, with which it can be verified without a key.
     package let checksum: UInt32
     package let isEncrypted: Bool

@@ -31,6 +31,8 @@ package struct DataDirectory: Sendable, Hashable {
     package var restoreDownload: String { "\(root)/restore.part" }
     /// The file of `Timeline`.
     package var times: String { "\(root)/member/times" }
+    /// The file of `BackupRecord`.
+    var backupRecord: String { "\(root)/member/backup-line" }
 
     /// Throws `.locked` if another process has locked a database or a WAL segment. Ignores all
     /// other errors, which the caller meets again when it uses the files.

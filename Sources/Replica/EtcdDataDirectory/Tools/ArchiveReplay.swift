@@ -82,6 +82,7 @@ package final class ArchiveReplay {
     /// correct entry.
     package func apply(_ segment: ArchiveSegment, until goal: Goal) throws {
         let known = v3.appliedIndex.next - segment.entries[0].entry.index
+        precondition(segment.entries.indices.contains(known), "the segment has the next entry")
         let previous = known > 0 ? EntryMark(segment.entries[known - 1].entry) : segment.previous
         if let previous, !isLastEntry(previous) {
             throw BackupError("it follows another entry \(index), so it is from another cluster")

@@ -2,6 +2,7 @@
 //  and restores the snapshots that the leader sends.
 
 import EtcdBackend
+import EtcdMVCC
 import EtcdMembership
 import EtcdStateMachine
 import Logging
@@ -90,7 +91,11 @@ extension ApplyRole {
         do throws(BackendError) {
             saveV2Keys()
             try commits.commit(now)
-            replies.add(address, .database(v3.backend.committedSnapshot()))
+            replies.add(
+                address,
+                .database(
+                    v3.backend.committedSnapshot(), index: v3.appliedIndex.rawValue,
+                    revision: v3.store.reader.currentRevision))
         } catch {
             replies.add(address, .failed(.other("\(error)")))
             // A full disk has been logged already, so do not log it again for each request.

@@ -1,6 +1,7 @@
 //  Applies committed Raft entries and replies to the clients that wait for them.
 
 import EtcdAuth
+import EtcdBackupPolicy
 import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
@@ -123,7 +124,12 @@ package struct Applier {
                 guard let change = LineageChange(range) else {
                     return applyV3(request, at: entry.index, &replies)
                 }
+                let former = v3.lineage.branch.value
                 v3.lineage.apply(change, at: entry.index, applied: v3.appliedIndex)
+                if former != 0, case let branch = v3.lineage.branch.value, branch != former {
+                    let revision = branch == 0 ? v3.store.reader.currentRevision : nil
+                    v3.views.forcedRevision.withLock { $0 = revision }
+                }
                 if change.compares, entry.index > v3.appliedIndex {
                     v3.views.comparisons.add(ComparisonPoint(at: entry.index, v3, v2State))
                     if let address = registry.take(request.id) { replies.add(address, .barrier) }

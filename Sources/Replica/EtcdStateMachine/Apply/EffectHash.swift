@@ -36,16 +36,21 @@ package final class EffectHash {
     /// Returns the hash of the entry that has just been applied; 0 if its changes are not known,
     /// because the database already had them, or the member has no current copy of the v2 keys.
     package func finish(revision: Int64) -> UInt32 {
-        isKnown ? hash(revision) : 0
+        isKnown ? Self.hash(sum, revision) : 0
     }
 
     /// Returns whether the entry has made the changes for which `finish` gave another member
     /// `expected`. A v2 request that could not be applied here counts as no change.
     package func matches(_ expected: UInt32, revision: Int64) -> Bool {
-        expected == 0 || expected == hash(revision)
+        expected == 0 || expected == Self.hash(sum, revision)
     }
 
-    private func hash(_ revision: Int64) -> UInt32 {
+    /// Returns whether a result of `finish` is that of an entry that has changed nothing.
+    package static func isEmpty(_ hash: UInt32, revision: Int64) -> Bool {
+        hash == Self.hash(0, revision)
+    }
+
+    private static func hash(_ sum: UInt32, _ revision: Int64) -> UInt32 {
         max(1, sum &+ UInt32(truncatingIfNeeded: revision))
     }
 

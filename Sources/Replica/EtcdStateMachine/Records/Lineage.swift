@@ -128,7 +128,7 @@ package struct Lineage: Sendable, Hashable {
         }
     }
 
-    /// Returns a digest of the revision, the current keys, the leases, the users and the roles. It
+    /// Returns a digest of the revision, the current keys, leases, users, roles and alarms. It
     /// omits what differs between backups of one state: old revisions, the pages and the v2 keys.
     private static func digest(of state: V3State) throws(MVCCError) -> UInt64 {
         var sum: UInt32 = 0
@@ -143,7 +143,7 @@ package struct Lineage: Sendable, Hashable {
             ProcessedBytes.add(bytes.count)
             request.key = Bytes(Array(last.key.array) + [0])
         }
-        for bucket in [Lessor.bucket, AuthStore.users, AuthStore.roles] {
+        for bucket in [Lessor.bucket, AuthStore.users, AuthStore.roles, Alarms.bucket] {
             state.backend.scan(bucket, from: .empty, to: nil) { key, _ in
                 sum = CRC32C.extend(sum, with: key)
                 return true

@@ -57,7 +57,8 @@ package enum Reply: Sendable {
     /// The outbox of a watch stream has new deliveries.
     case watchReady
     /// The database as of the request; its pages stay pinned until the snapshot is released.
-    case database(BackendSnapshot)
+    /// `index` and `revision` are those of its last entry.
+    case database(BackendSnapshot, index: UInt64, revision: Int64)
     /// Whether a password is correct.
     case passwordMatches(Bool)
     /// The hash of a password; `nil` if it cannot be hashed.

@@ -16,92 +16,102 @@ import RuntimePosix
 /// The implementation of `BackupReader`. It is not part of `EtcdCtl`, so that the client does not
 /// depend on the storage modules.
 package enum BackupKeys {
-    /// How much older than the requested time a backup may be if `--yes` skips the confirmation. It
-    /// is twice the default of `--backup-interval`.
-    private static let distanceSecondsMax = 2 * 3600
-
     package static let reader = BackupReader(
-        flags: [BackupSource.lineFlag, ProgramCommand.identityOption] + StoreAccess.flags,
+        flags: [BackupSource.lineFlag] + ProgramCommand.keyOptions + StoreAccess.flags,
         read: { try await read($0, $1) })
 
     private static func read(
         _ query: BackupReader.Query, _ invocation: ToolInvocation
     ) async throws -> BackupReader.Content {
+        let source = query.source
+        let isURL = BackupSource.isURL(source)
+        if isURL, !BackupSource.namesFile(source) { return try await readStore(query, invocation) }
         let (store, file) = try await find(query, invocation)
-        let name = BackupSource.isURL(query.source) ? "\(store.url)/\(file.name)" : query.source
-        let progress = ProgressLine("reading \(file.name)")
-        defer { progress.finish() }
-        guard BackupSource.isURL(query.source) || BackupSource.isEncrypted(query.source) else {
+        guard isURL || BackupSource.isEncrypted(source) else {
+            let progress = ProgressLine("reading \(file.name)")
+            defer { progress.finish() }
             try await store.readDatabase(file, identities: []) { offset, _ in
                 progress.advance(to: offset, of: file.size)
             }
             progress.finish()
-            return try content(of: query.source, name: name, query.range)
+            return try content(of: source, name: source, query.range)
         }
         let copy = try TemporaryFile()
         defer { copy.close() }
-        try await store.readDatabase(file, identities: BackupSource.identities(invocation)) {
-            offset, bytes in
-            try copy.file.write(bytes, at: offset)
-            progress.advance(to: offset, of: file.size)
-        }
-        progress.finish()
-        return try content(of: copy.file.path, name: name, query.range)
+        try await BackupDownload(invocation).fetch(file, from: store, to: copy.file.path)
+        return try content(of: copy.file.path, name: source, query.range)
     }
 
+    /// Returns the single file that the query names.
     private static func find(
         _ query: BackupReader.Query, _ invocation: ToolInvocation
     ) async throws -> (store: any BackupStore, file: StoredFile) {
         let source = query.source
-        let isURL = BackupSource.isURL(source)
-        if !isURL, (try? PosixFileSystem().info(source))?.isDirectory == true {
+        if (try? PosixFileSystem().info(source))?.isDirectory == true {
             throw ToolError(
                 "\(source) is a directory; give the path of a backup file, or the directory's URL "
                     + "as file:///PATH")
         }
-        if !isURL || BackupSource.namesFile(source) {
-            if query.time != nil {
-                throw ToolError(
-                    "a time can only select a backup from a URL such as file:///PATH; for a file, "
-                        + "give --to a revision or omit --to",
-                    exitCode: ToolExit.badArguments)
-            }
-            guard isURL else { return try BackupSource.local(source) }
-            let name = String(source.split(separator: "/").last ?? "")
-            let store = try StoreAccess(invocation).store(at: parentPath(of: source))
-            let file = try await store.list(prefix: name).first { $0.name == name }
-            guard let file else { throw ToolError("there is no backup \(source)") }
-            return (store, file)
-        }
-        let store = try StoreAccess(invocation).store(at: source)
-        let all = try await store.files()
-        let line = try BackupSource.line(invocation.text("line"), of: all, in: source)
-        if invocation.text("line").isEmpty, line.newest.name.cluster != query.cluster {
+        if query.time != nil {
             throw ToolError(
-                "the backups in \(source) are of cluster \(line.newest.name.cluster), but this "
-                    + "cluster is \(query.cluster); to use them anyway, add --line \(line.id)")
+                "a time can only select a backup from a URL such as file:///PATH; for a file, "
+                    + "give --to a revision or omit --to",
+                exitCode: ToolExit.badArguments)
         }
-        if let revision = query.range?.revision, revision > 0 {
-            // Takes the first backup that has the revision. A later one may have compacted it.
-            guard let backup = line.backups.first(where: { $0.name.revision >= revision }) else {
+        guard BackupSource.isURL(source) else { return try BackupSource.local(source) }
+        let name = String(source.split(separator: "/").last ?? "")
+        let store = try StoreAccess(invocation).store(at: parentPath(of: source))
+        let file = try await store.list(prefix: name).first { $0.name == name }
+        guard let file else { throw ToolError("there is no backup \(source)") }
+        return (store, file)
+    }
+
+    /// Reads exactly the state that the query names from the backups and the archive of a store.
+    private static func readStore(
+        _ query: BackupReader.Query, _ invocation: ToolInvocation
+    ) async throws -> BackupReader.Content {
+        let store = try StoreAccess(invocation).store(at: query.source)
+        let id = invocation.text("line")
+        let line = try BackupSource.line(id, of: await store.files(), in: query.source)
+        if id.isEmpty { try line.require(cluster: query.cluster, in: query.source) }
+        let archive = try await LineArchive(line, in: store, BackupDownload(invocation))
+        let copy = try TemporaryFile()
+        defer { copy.close() }
+        func read(_ backup: StoredBackup) async throws -> BackupReader.Content {
+            _ = try await archive.fetch(backup, to: copy.file.path)
+            return try content(of: copy.file.path, name: "\(store.url)/\(backup.name)", query.range)
+        }
+        do {
+            let point: RestorePoint
+            if let time = query.time {
+                point = try await archive.point(at: time)
+            } else if let revision = query.range?.revision, revision > 0 {
+                // The history in the next backup has this revision, unless that was compacted.
+                if let next = line.backups.first(where: { $0.name.revision >= revision }) {
+                    do { return try await read(next) } catch {
+                        ToolOutput.note(
+                            "trying the archive",
+                            ["error": "\((error as? ToolError)?.message ?? "\(error)")"])
+                    }
+                }
+                point = try archive.point(revision: revision)
+            } else if archive.segments.last?.name.last ?? 0 > line.newest.name.index {
                 throw ToolError(
-                    "the newest backup in \(source) ends at revision \(line.newest.name.revision)")
+                    "the archive has later states than the newest backup, "
+                        + "\(store.url)/\(line.newest.name), so the undo needs the moment before "
+                        + "the mistake")
+            } else {
+                return try await read(line.newest)
             }
-            return (store, backup.file)
-        }
-        guard let time = query.time else { return (store, line.newest.file) }
-        guard let backup = try BackupSource.select(CivilDate(time).text(), from: line) else {
-            throw ToolError("the oldest backup in \(source) is \(line.backups[0].name)")
-        }
-        let seconds = CivilDate(time).unixSeconds - CivilDate(backup.name.time).unixSeconds
-        let distance = "\(seconds / 3600)h\(seconds / 60 % 60)m\(seconds % 60)s"
-        ToolOutput.write("The backup is \(distance) older than the requested time.\n")
-        if seconds > distanceSecondsMax, invocation.isOn("yes"), !invocation.isOn("dry-run") {
+            let origin = try await archive.reach(point, at: copy.file.path)
+            let name = origin.last == nil ? origin.url : "the archive in \(store.url)"
+            return try content(of: copy.file.path, name: name, query.range)
+        } catch let error as ToolError {
             throw ToolError(
-                "the backup is too old for --yes, and nothing was changed; to use it, give "
-                    + "--from-backup \(store.url)/\(backup.name) without --to")
+                "\(error.message).\nNothing was changed. Give --to a revision or a time that the "
+                    + "store has, or give --from-backup a file without --to. An earlier state also "
+                    + "reverts good writes, so name only the affected keys, and add --keep-new.")
         }
-        return (store, backup.file)
     }
 
     /// Reads keys from the database file at `path`.

@@ -16,10 +16,10 @@ struct BackupSource {
         "line", "ID of the backup line to use, if the URL has several (see snapshot list)")
 
     let store: any BackupStore
-    /// The file that the URL names, or the first choice of `point`.
+    /// The file that the URL names, or the first backup of `choice`.
     let file: StoredFile
-    /// The state to restore; `nil` if the URL names a file.
-    private(set) var point: RestorePoint?
+    /// The state to restore, and the line that has it; `nil` if the URL names a file.
+    private(set) var choice: (point: RestorePoint, archive: LineArchive)?
     /// All backups in the store, of any backup line.
     let names: [BackupName]
 
@@ -46,28 +46,11 @@ struct BackupSource {
         return BackupTransfer.isEncrypted((try? file?.read(at: 0, count: 64)) ?? [])
     }
 
-    /// Reads the keys in the files of `--identity-file`, which may be pipes.
-    static func identities(_ invocation: ToolInvocation) throws(ToolError) -> [AgeKey] {
-        var keys: [AgeKey] = []
-        for path in invocation.list("identity-file") where invocation.isGiven("identity-file") {
-            do {
-                // A pipe of another user, as in a container, cannot be opened again.
-                let bytes =
-                    path == "/dev/stdin" ? ToolInput.all() : try PosixFileSystem().readToEnd(path)
-                keys += try AgeKey.identities(in: String(decoding: bytes, as: UTF8.self))
-            } catch {
-                let reason = (error as? FileError)?.reason ?? "\(error)"
-                throw ToolError("--identity-file \(path): \(reason)")
-            }
-        }
-        return keys
-    }
-
     /// Finds the file that the URL names, or the state that the flags select.
     ///
     /// - Parameter isShared: whether several members restore this backup. The latest backup is then
     ///   refused, because a newer one may appear before the last member has read it.
-    init(_ url: String, _ access: StoreAccess, identities: [AgeKey], isShared: Bool)
+    init(_ url: String, _ access: StoreAccess, _ download: BackupDownload, isShared: Bool)
         async throws(ToolError)
     {
         let invocation = access.invocation
@@ -89,35 +72,52 @@ struct BackupSource {
             store = try access.store(at: url)
             let files = try await store.files()
             names = files.compactMap { BackupName($0.name) }
-            var id = invocation.text("line")
-            // A drill changes nothing, and must go on working when a restore has added a line.
-            if id.isEmpty, invocation.isOn("dry-run"), Set(names.map(\.line)).count > 1 {
-                let reported = DataLossReport.open(in: files).map(\.line)
-                id = names.last { !reported.contains($0.line) }?.line ?? ""
-                ToolOutput.note(
-                    "checking one of several backup lines; a restore needs --line", ["line": id])
-            }
-            let line = try Self.line(id, of: files, in: url)
-            let point = try await Self.point(invocation, of: line, in: store, identities)
+            let line = try Self.line(of: files, in: url, access)
+            let archive = try await LineArchive(line, in: store, download)
+            let point = try await Self.point(invocation, in: archive)
             if isShared, point.isLatest {
                 var choice = "this file: \(store.url)/\(point.backups[0].name)"
-                if case .index(let index)? = point.goal { choice = "--index \(index)" }
+                if case .index(let index) = point.goal, !archive.segments.isEmpty {
+                    choice = "--index \(index)"
+                }
                 throw ToolError(
                     "every member of --initial-cluster must restore the same backup; give each of "
                         + "them \(choice)")
             }
-            self.point = point
+            choice = (point, archive)
             file = point.backups[0].file
         } catch {
             throw error as? ToolError ?? ToolError("\(error)")
         }
     }
 
-    private static func point(
-        _ invocation: ToolInvocation, of line: BackupLine, in store: any BackupStore,
-        _ identities: [AgeKey]
-    ) async throws -> RestorePoint {
-        let archive = try await LineArchive(line, in: store)
+    /// Returns the line of `--line`, or else the only one. Without that flag, a drill checks the
+    /// line of this machine's member, and a restore of that member takes no other cluster's line.
+    private static func line(of files: [StoredFile], in url: String, _ access: StoreAccess)
+        throws(ToolError) -> BackupLine
+    {
+        let invocation = access.invocation
+        guard invocation.text("line").isEmpty, let own = access.record else {
+            return try line(invocation.text("line"), of: files, in: url)
+        }
+        guard invocation.isOn("dry-run") else {
+            let only = try line("", of: files, in: url)
+            if invocation.arguments.isEmpty { try only.require(cluster: own.cluster, in: url) }
+            return only
+        }
+        let reported = DataLossReport.open(in: files).map(\.line)
+        guard reported.contains(own.line) else { return try line(own.line, of: files, in: url) }
+        // A cluster that has lost its data would be restored from its former line.
+        let former = BackupLine.all(in: files.compactMap(StoredBackup.init)).filter {
+            $0.newest.name.cluster == own.cluster && !reported.contains($0.id)
+        }
+        ToolOutput.note("this cluster lacks the data of a former backup line", level: "warn")
+        return try line(former.count == 1 ? former[0].id : "", of: files, in: url)
+    }
+
+    private static func point(_ invocation: ToolInvocation, in archive: LineArchive) async throws
+        -> RestorePoint
+    {
         if archive.isClosed {
             ToolOutput.note(
                 "two clusters have used this line; check whose keys you get", level: "warn")
@@ -129,16 +129,7 @@ struct BackupSource {
             return try archive.point(revision: Int64(clamping: invocation.unsigned("revision")))
         }
         let time = invocation.text("at")
-        if time == latest { return try archive.latest() }
-        guard archive.segments.isEmpty else {
-            return try await archive.point(at: parse(time)) {
-                try await store.read($0, identities: identities)
-            }
-        }
-        guard let backup = try select(time, from: line) else {
-            throw ToolError("the oldest backup in \(store.url) is \(line.backups[0].name)")
-        }
-        return RestorePoint(backups: [backup])
+        return try await time == latest ? archive.latest() : archive.point(at: parse(time))
     }
 
     /// Parses the value of `--at`, in which the seconds may be omitted.
@@ -179,22 +170,14 @@ struct BackupSource {
     static func count(_ backups: [StoredBackup]) -> String {
         backups.count == 1 ? "1 backup" : "\(backups.count) backups"
     }
+}
 
-    /// Returns the newest backup made at or before `time`, or `nil` if all backups are newer.
-    ///
-    /// - Throws: if the time is invalid, or if the times in the backups' names are out of order.
-    static func select(_ time: String, from line: BackupLine) throws(ToolError) -> StoredBackup? {
-        let backups = line.backups
-        if time == latest { return backups.last }
-        let limit = try parse(time)
-        guard let place = backups.lastIndex(where: { $0.name.time <= limit }) else {
-            return nil
-        }
-        if let earlier = backups[..<place].first(where: { $0.name.time > limit }) {
-            throw ToolError(
-                "a clock was wrong: \(earlier.name) was made before \(backups[place].name), so "
-                    + "--at cannot select a backup; give the URL of a backup file")
-        }
-        return backups[place]
+extension BackupLine {
+    /// Throws unless this is a line of the cluster with this ID.
+    func require(cluster: String, in url: String) throws(ToolError) {
+        if newest.name.cluster == cluster { return }
+        throw ToolError(
+            "the backups in \(url) are of cluster \(newest.name.cluster), but this cluster is "
+                + "\(cluster); to use them anyway, add --line \(id)")
     }
 }

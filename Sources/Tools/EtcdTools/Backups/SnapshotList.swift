@@ -1,190 +1,230 @@
 //  Lists the backups at a URL: `snapshot list`.
 
-import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
+import EtcdDataDirectory
 import RuntimeCore
 import RuntimePosix
 
-enum SnapshotList {
-    /// The result of `--check` for one backup.
-    private enum Verdict: String {
-        case ok, damaged
-        /// The encrypted file matches its digest file. No identity was given to look into it.
+/// The rows of one run of `snapshot list`.
+struct SnapshotList {
+    /// The result of `--check` for one row, from best to worst.
+    private enum Verdict: String, CaseIterable {
+        case ok
+        /// The file matches its digest. There was no key, or no room in `TMPDIR`, to look into it.
         case unchanged
+        case damaged, unencrypted
         case noKey = "no-key"
+
+        var isFine: Bool { self == .ok || self == .unchanged }
+
+        /// Runs a check, and prints its error.
+        init(of check: () async throws -> Verdict) async {
+            do {
+                self = try await check()
+            } catch {
+                ToolOutput.note((error as? ToolError)?.message ?? "\(error)", level: "error")
+                let kind = (error as? BackupError)?.kind
+                self = kind == .noKey ? .noKey : kind == .unencrypted ? .unencrypted : .damaged
+            }
+        }
     }
 
     static let command = ToolCommand(
         use: "list [url]", short: "Lists the backups in a directory or an S3-compatible store",
-        flags: [
-            .boolean("check", "Read all backups and verify their SHA-256 and checksums"),
-            ProgramCommand.identityOption,
-        ]
-            + StoreAccess.flags,
+        flags: [.boolean("check", "Verify every backup, and replay the archive")]
+            + ProgramCommand.keyOptions + StoreAccess.flags,
         argumentsMax: 1, body: { try await list($0) })
 
-    /// Prints the list, and returns the exit code. It is 1 if `--check` finds a corrupted backup,
-    /// or one that the given identities do not open.
-    private static func list(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
-        try ResultFormat.check(invocation)
-        let store = try StoreAccess(invocation).store()
-        var rows: [[String]] = []
-        var periodRows: [[String]] = []
-        let identities = try BackupSource.identities(invocation)
-        var verdicts: Set<Verdict> = []
+    private(set) var backupRows: [[String]] = []
+    private(set) var periodRows: [[String]] = []
+    private var verdicts: Set<Verdict> = []
+    private let checks: Bool
+
+    /// Whether `--check` has found nothing wrong.
+    var isFine: Bool { verdicts.allSatisfy(\.isFine) }
+
+    init(_ invocation: ToolInvocation) async throws(ToolError) {
+        checks = invocation.isOn("check")
+        let access = try StoreAccess(invocation)
+        let store = try access.store()
+        let download = try BackupDownload(invocation)
+        let lines: [BackupLine]
         do throws(BackupError) {
-            let backups = try await ProgressLine.duringRequest("listing \(store.url)") {
-                () async throws(BackupError) in try await store.backups()
+            lines = try await ProgressLine.duringRequest("listing \(store.url)") {
+                () async throws(BackupError) in BackupLine.all(in: try await store.backups())
             }
-            for backup in backups {
-                var row = [
-                    backup.name.description, CivilDate(backup.name.time).text(),
-                    "\(backup.name.revision)", SizeText.text(backup.file.size),
-                    backup.name.cluster, backup.name.line,
-                ]
-                if invocation.isOn("check") {
-                    let verdict = await verdict(on: backup, in: store, identities)
-                    verdicts.insert(verdict)
-                    row.append(verdict.rawValue)
-                }
-                rows.append(row)
-            }
-            for line in BackupLine.all(in: backups).sorted(by: {
-                $0.newest.name.time < $1.newest.name.time
-            }) {
-                for period in try await LineArchive(line, in: store).periods {
-                    guard var row = row(for: period, of: line) else { continue }
-                    if invocation.isOn("check") {
-                        let verdict = await verdict(on: period, in: store, identities)
-                        verdicts.insert(verdict)
-                        row.append(verdict.rawValue)
-                    }
-                    periodRows.append(row)
-                }
+            for line in lines.sorted(by: { $0.newest.name.time < $1.newest.name.time }) {
+                await add(try LineArchive(line, in: store, download))
             }
         } catch {
             throw ToolError("\(error)")
         }
+        backupRows.sort { $0[0] < $1[0] }
+        if lines.isEmpty {
+            report("there are no backups", ["url": store.url])
+        } else if let own = access.record, own.url == store.url,
+            !lines.contains(where: { $0.id == own.line })
+        {
+            report("there are no backups of this machine's cluster", ["line": own.line])
+        }
+    }
+
+    private static func list(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
+        try ResultFormat.check(invocation)
+        let list = try await SnapshotList(invocation)
         let headings = ["name", "time", "revision", "size", "cluster", "line", "check"]
         switch invocation.text("write-out") {
         case "simple":
-            ToolOutput.write((rows + periodRows).map { $0.joined(separator: ", ") + "\n" }.joined())
+            let rows = list.backupRows + list.periodRows
+            ToolOutput.write(rows.map { $0.joined(separator: ", ") + "\n" }.joined())
         case "table":
-            let count = invocation.isOn("check") ? 7 : 6
-            ToolOutput.write(ResultTable.text(Array(headings.prefix(count)), rows))
-            if periodRows.isEmpty { break }
+            let count = list.checks ? 7 : 6
+            ToolOutput.write(ResultTable.text(Array(headings.prefix(count)), list.backupRows))
+            if list.periodRows.isEmpty { break }
             let titles = ["archive", "from", "to", "revisions", "size", "line", "check"]
-            ToolOutput.write(ResultTable.text(Array(titles.prefix(count)), periodRows))
+            ToolOutput.write(ResultTable.text(Array(titles.prefix(count)), list.periodRows))
         case let format: throw ResultFormat.unsupported(format)
         }
-        if rows.isEmpty { ToolOutput.note("there are no backups", ["url": store.url]) }
-        if verdicts.contains(.unchanged) {
+        if list.verdicts.contains(.unchanged), !invocation.isGiven("identity-file") {
             ToolOutput.note("to check the content of encrypted backups, give --identity-file")
         }
-        return verdicts.isSubset(of: [.ok, .unchanged]) ? 0 : ToolExit.failure
+        return list.isFine ? 0 : ToolExit.failure
     }
 
-    /// Returns the row of a period; `nil` if it has no segments, or if it has no backup, but a
-    /// later period has one.
-    private static func row(for period: ArchivePeriod, of line: BackupLine) -> [String]? {
-        guard let last = period.lastSegment else { return nil }
+    /// Prints that something is missing, which fails `--check`.
+    private mutating func report(_ problem: String, _ fields: KeyValuePairs<String, String>) {
+        ToolOutput.note(problem, fields, level: checks ? "error" : "warn")
+        if checks { verdicts.insert(.damaged) }
+    }
+
+    private mutating func add(_ archive: LineArchive) async {
+        // Segments before the oldest backup are what the retention has yet to delete.
+        let periods = archive.periods.drop(while: \.backups.isEmpty)
+        for (position, period) in zip(periods.indices, periods) {
+            if let gap = await Self.gap(before: period, after: periods[..<position], in: archive) {
+                report(
+                    "entries are missing from the archive",
+                    ["line": archive.line.id, "entries": gap])
+            }
+            await add(period, of: archive)
+        }
+    }
+
+    /// Returns the entries that are missing before a period. None are missing before the archive
+    /// was turned on, nor after its last segment, because the next one may still be uploaded.
+    private static func gap(
+        before period: ArchivePeriod, after earlier: ArraySlice<ArchivePeriod>,
+        in archive: LineArchive
+    ) async -> String? {
+        guard let previous = earlier.last, let first = period.segments.first else { return nil }
+        if earlier.allSatisfy(\.segments.isEmpty), let backup = period.backups.first {
+            // A new archive begins at a backup, or with an entry whose predecessor was not known.
+            if period.start == backup.name.index { return nil }
+            if await (try? archive.read(first))?.previous == nil { return nil }
+        }
+        return "\(previous.end + 1) to \(period.start)"
+    }
+
+    private mutating func add(_ period: ArchivePeriod, of archive: LineArchive) async {
+        var found: Set<Verdict> = period.backups.isEmpty ? [.damaged] : []
+        let ends = period.backups.dropFirst().map(\.name.index) + [period.end]
+        for (backup, end) in zip(period.backups, ends) {
+            let name = backup.name
+            var row = [
+                name.description, CivilDate(name.time).text(), "\(name.revision)",
+                SizeText.text(backup.file.size), name.cluster, name.line,
+            ]
+            if checks {
+                let verdict = await Self.check(backup, upTo: end, in: archive)
+                found.formUnion([verdict.backup, verdict.replay])
+                row.append(verdict.backup.rawValue)
+            }
+            backupRows.append(row)
+        }
+        if checks {
+            found.insert(await Verdict { try await Self.check(period.segments, in: archive) })
+            verdicts.formUnion(found)
+        }
+        guard let last = period.lastSegment else { return }
+        let worst = Verdict.allCases.last(where: found.contains) ?? .ok
         let backup = period.backups.first?.name
-        if backup == nil, line.newest.name.index > period.end { return nil }
         // The time in a backup's name is rounded down.
         let start = backup?.time.advanced(bySeconds: 1) ?? period.segments[0].name.start
-        return [
-            backup == nil ? "after a gap" : "restorable", CivilDate(start).text(),
-            CivilDate(max(start, last.end)).text(),
+        let row = [
+            backup == nil ? "after a gap" : worst.isFine ? "restorable" : "has errors",
+            CivilDate(min(start, last.end)).text(), CivilDate(last.end).text(),
             "\(backup.map { "\($0.revision)" } ?? "up") to \(last.revision)",
-            SizeText.text(period.segments.reduce(0) { $0 + $1.file.size }), line.id,
+            SizeText.text(period.segments.reduce(0) { $0 + $1.file.size }), archive.line.id,
         ]
+        periodRows.append(row + (checks ? [worst.rawValue] : []))
     }
 
-    /// Checks the segments of a period, and prints the error of the first bad one.
-    private static func verdict(
-        on period: ArchivePeriod, in store: any BackupStore, _ identities: [AgeKey]
-    ) async -> Verdict {
-        if period.backups.isEmpty {
+    // MARK: Checks
+
+    /// Does what a restore does with a backup, and with the entries after it up to `end`.
+    private static func check(_ backup: StoredBackup, upTo end: UInt64, in archive: LineArchive)
+        async -> (backup: Verdict, replay: Verdict)
+    {
+        let (store, file) = (archive.store, backup.file)
+        let hasKey = !archive.download.identities.isEmpty
+        let copy = try? TemporaryFile()
+        defer { copy?.close() }
+        var start: UInt64?
+        let verdict = await Verdict {
+            try archive.checkEncryption(of: file, at: backup.name.index)
+            if !hasKey, backup.name.isEncrypted,
+                try await !store.list(prefix: file.digestName).isEmpty
+            {
+                let progress = ProgressLine("checking \(file.name)")
+                defer { progress.finish() }
+                try await store.check(file) { progress.advance(to: $0, of: file.size) }
+                return .unchanged
+            }
+            if let copy, PosixFileSystem().availableBytes(at: copy.file.path) ?? .max > file.size {
+                start = try await archive.fetch(backup, to: copy.file.path).index
+                return .ok
+            }
+            // A full disk must not count as corruption of the backup.
+            try await store.readDatabase(file, identities: archive.download.identities) { _, _ in }
             ToolOutput.note(
-                "entries are missing from the archive", ["up-to": "\(period.start)"], level: "error"
-            )
-            return .damaged
+                "verified only the SHA-256",
+                ["name": file.name, "reason": "there is no room for a copy in TMPDIR"],
+                level: "warn")
+            return .unchanged
         }
+        guard let copy, let start, start < end else { return (verdict, verdict) }
+        let replay = await Verdict {
+            do {
+                _ = try await archive.replay(onto: copy.file.path, after: start, until: .index(end))
+                return .ok
+            } catch let error as BackupError where error.kind == .noKey && !hasKey {
+                return .unchanged
+            }
+        }
+        return (verdict, replay)
+    }
+
+    /// Reads the segments that no replay has needed.
+    private static func check(_ segments: [StoredSegment], in archive: LineArchive) async throws
+        -> Verdict
+    {
         let progress = ProgressLine("checking the archive", unit: "segments")
         defer { progress.finish() }
         var verdict = Verdict.ok
-        do throws(BackupError) {
-            for (done, segment) in period.segments.enumerated() {
-                progress.advance(to: done, of: period.segments.count)
-                if segment.name.isEncrypted, identities.isEmpty {
-                    _ = try await store.content(of: segment.file, checksum: segment.name.checksum)
-                    verdict = .unchanged
-                } else {
-                    _ = try await store.read(segment, identities: identities)
-                }
+        for (done, segment) in segments.enumerated() where !archive.verified.contains(segment.name)
+        {
+            progress.advance(to: done, of: segments.count)
+            do throws(BackupError) {
+                _ = try await archive.read(segment)
+            } catch {
+                // The checksum in the name is verified before a key is needed.
+                guard error.kind == .noKey, archive.download.identities.isEmpty else { throw error }
+                verdict = .unchanged
             }
-        } catch {
-            ToolOutput.note(error.description, level: "error")
-            return error.kind == .noKey ? .noKey : .damaged
         }
         return verdict
-    }
-
-    /// Checks a backup, and prints the error if there is one.
-    private static func verdict(
-        on backup: StoredBackup, in store: any BackupStore, _ identities: [AgeKey]
-    ) async -> Verdict {
-        let progress = ProgressLine("checking \(backup.file.name)")
-        defer { progress.finish() }
-        do throws(BackupError) {
-            if identities.isEmpty, backup.name.isEncrypted,
-                try await !store.list(prefix: backup.file.digestName).isEmpty
-            {
-                try await store.check(backup.file) {
-                    progress.advance(to: $0, of: backup.file.size)
-                }
-                return .unchanged
-            }
-            try await checkContent(of: backup.file, in: store, identities, progress)
-            return .ok
-        } catch {
-            ToolOutput.note(error.description, level: "error")
-            return error.kind == .noKey ? .noKey : .damaged
-        }
-    }
-
-    private static func checkContent(
-        of file: StoredFile, in store: any BackupStore, _ identities: [AgeKey],
-        _ progress: ProgressLine
-    ) async throws(BackupError) {
-        // The check of the pages needs a local copy. A full disk must not count as corruption of
-        // the backup.
-        let copy = try? TemporaryFile()
-        defer { copy?.close() }
-        var isCopied = true
-        try await store.readDatabase(file, identities: identities) { offset, bytes in
-            isCopied = isCopied && (try? copy?.file.write(bytes, at: offset)) != nil
-            progress.advance(to: offset + bytes.count, of: file.size)
-        }
-        var reason = "there is no room for a copy in TMPDIR"
-        if let copy, isCopied {
-            do throws(BackendError) {
-                let backend = try Backend.openReadOnly(
-                    path: copy.file.path, in: PosixFileSystem(), buckets: [])
-                defer { backend.close() }
-                try backend.committedSnapshot().verify()
-                return
-            } catch {
-                if case .corrupt = error {
-                    throw BackupError("\(store.url)/\(file.name) is corrupted: \(error)")
-                }
-                reason = error.description
-            }
-        }
-        ToolOutput.note(
-            "verified only the SHA-256", ["name": file.name, "reason": reason], level: "warn")
     }
 }

@@ -1,8 +1,10 @@
 //  Opens backup stores with the flags of a command, and with the member's own configuration.
 
 import EtcdBackup
+import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdProcessSupport
 import Glibc
 import RuntimeCore
@@ -44,6 +46,13 @@ struct StoreAccess {
         }
     }
 
+    /// The backup line of this machine's member; `nil` if its data directory does not say.
+    var record: BackupRecord? {
+        member?.dataDirectory.flatMap {
+            BackupRecord(in: DataDirectory(root: $0, walDirectory: ""), PosixFileSystem())
+        }
+    }
+
     /// Returns the argument of the command, or else the member's backup URL.
     func source() throws(ToolError) -> String {
         if let source = invocation.arguments.first ?? member?["backup-url"] { return source }
@@ -55,7 +64,9 @@ struct StoreAccess {
 
     /// Returns the store at `url`, or by default at `source()`. Without `--config-file`, the
     /// member's endpoint and credentials are used only for the member's own bucket.
-    func store(at url: String? = nil) throws(ToolError) -> any BackupStore {
+    func store(at url: String? = nil, stallSeconds: [Int64]? = nil) throws(ToolError)
+        -> any BackupStore
+    {
         func bucket(_ url: String?) -> [Substring] {
             Array((url ?? "").split(separator: "/").prefix(2))
         }
@@ -65,10 +76,16 @@ struct StoreAccess {
             let applies =
                 invocation.isGiven("config-file") || bucket(url) == bucket(member?["backup-url"])
             let member = applies ? member : nil
+            var limits = StoreLimits()
+            limits.stallSeconds = stallSeconds ?? limits.stallSeconds
+            limits.reportStall = {
+                ToolOutput.note(
+                    "the backup store does not respond", ["error": "\($0)"], level: "warn")
+            }
             return try BackupStores.open(
                 BackupLocation(url),
                 S3Settings { invocation.values($0).last ?? member?[$0] ?? invocation.text($0) },
-                environment: member?.environment ?? ProcessEnvironment.variables)
+                environment: member?.environment ?? ProcessEnvironment.variables, limits: limits)
         } catch {
             throw error as? ToolError ?? ToolError("\(error)")
         }

@@ -1,10 +1,12 @@
 //  The command line and the report of `snapshot restore`.
 
+import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
+import EtcdMVCC
 import EtcdMembership
 import Raft
 import RuntimeCore
@@ -13,6 +15,16 @@ import RuntimePosix
 /// One call of `snapshot restore`. It restores either the member that its flags describe, as etcd's
 /// tool does, or the member of this machine, with that member's configuration.
 struct RestoreCommand {
+    /// Where the description of the restored member comes from.
+    private enum Mode {
+        /// `--output`: the command writes a snapshot file, and restores no member.
+        case snapshotFile(path: String)
+        /// The flags alone describe the member, as for etcd's tool.
+        case flags
+        /// It is this machine's member, whose configuration the flags override.
+        case member(MemberSettings)
+    }
+
     private static let place = "http://localhost:2380"
 
     static let command = ToolCommand(
@@ -58,6 +70,7 @@ struct RestoreCommand {
 
     private let invocation: ToolInvocation
     private let access: StoreAccess
+    private var mode = Mode.flags
 
     private init(_ invocation: ToolInvocation) throws(ToolError) {
         guard
@@ -69,23 +82,26 @@ struct RestoreCommand {
         }
         self.invocation = invocation
         access = try StoreAccess(invocation)
+        mode = chooseMode()
     }
 
-    /// The configuration of the member to restore; `nil` if only the flags describe that member.
-    private var member: MemberSettings? {
-        if invocation.isGiven("output") { return nil }
+    private func chooseMode() -> Mode {
+        if invocation.isGiven("output") { return .snapshotFile(path: invocation.text("output")) }
+        guard let member = access.member else { return .flags }
         // The machine of a drill may have the settings of the store, but no member.
-        let hasMember = ["name", "data-dir", "initial-advertise-peer-urls"].contains {
-            access.member?[$0] != nil
-        }
-        if invocation.isOn("dry-run"), !hasMember { return nil }
+        let identity = ["name", "data-dir", "initial-advertise-peer-urls"].compactMap { member[$0] }
+        if invocation.isOn("dry-run"), identity.isEmpty { return .flags }
         guard let source = invocation.arguments.first, !invocation.isGiven("config-file") else {
-            return access.member
+            return .member(member)
         }
         // A command line that etcd's tool accepts must keep its meaning.
         let isOurs =
             BackupSource.isURL(source) || Self.ownFlags.contains { invocation.isGiven($0.name) }
-        return isOurs && !invocation.isGiven("name") && !isElsewhere ? access.member : nil
+        return isOurs && !invocation.isGiven("name") && !isElsewhere ? .member(member) : .flags
+    }
+
+    private var member: MemberSettings? {
+        if case .member(let member) = mode { member } else { nil }
     }
 
     /// Whether `--data-dir` names another directory than the configuration does.
@@ -145,33 +161,83 @@ struct RestoreCommand {
             throw problem
         }
         let target = try target()
-        let identities = try BackupSource.identities(invocation)
+        var download = try BackupDownload(invocation)
+        download.skipsChecksums = invocation.isOn("skip-checksums")
         let members = try members()
         let backup =
             isURL
             ? try await ProgressLine.duringRequest("listing \(source)") {
                 () async throws(ToolError) in
                 try await BackupSource(
-                    source, access, identities: identities, isShared: members.needsExplicitChoices)
+                    source, access, download, isShared: members.needsExplicitChoices)
             } : nil
         let restore = SnapshotRestore(
             source: backup.map { "\($0.store.url)/\($0.file.name)" } ?? source, backup: backup,
             members: members, skipsDigest: invocation.isOn("skip-hash-check"),
-            givenBump: isGiven ? bump : nil, skipsChecksums: invocation.isOn("skip-checksums"),
-            identities: identities)
-        if let path = given("output") {
+            givenBump: isGiven ? bump : nil, download: download)
+        switch (mode, members) {
+        case (.snapshotFile(let path), _):
             let lines =
                 describe(restore, try await restore.export(to: path)) + ["saved:    \(path)"]
             ToolOutput.write(lines.map { $0 + "\n" }.joined())
-        } else if invocation.isOn("dry-run") {
+        case _ where invocation.isOn("dry-run"):
             report(restore, try await restore.rehearse(), target)
-        } else {
+        case (.member(let member), .configured(let cluster)):
+            try await run(restore, into: target, as: cluster, tls: member.config.peerTLS)
+        case (.flags, .given):
             let plan = try await restore.run(into: target)
-            if member != nil || !target.asides.isEmpty || plan.origin?.last != nil {
-                report(restore, plan, target)
-            }
+            if !target.asides.isEmpty || plan.origin?.last != nil { report(restore, plan, target) }
+        default: preconditionFailure("the mode decides where the members come from")
         }
         return 0
+    }
+
+    /// Restores this machine's member, unless its cluster still serves. The peers are asked before
+    /// the download, and again after it, because the backup may name further ones.
+    private func run(
+        _ restore: SnapshotRestore, into target: RestoreTarget, as cluster: ConfiguredCluster,
+        tls: TLSSettings
+    ) async throws(ToolError) {
+        let own = ((try? ConfigURL.list(cluster.peerURLs)) ?? []).map(\.text)
+        let listed = [cluster.givenList, cluster.configuredList].flatMap {
+            (try? $0.map(ServerConfig.ClusterEntry.list)) ?? []
+        }.map(\.url.text)
+        func ask(_ urls: [String], restored: String?) async throws(ToolError) -> RunningPeers {
+            let running = await RunningPeers(at: urls, own: own, restored: restored, tls: tls)
+            if !invocation.isOn("discard-newer") { try running.requireNoQuorum() }
+            return running
+        }
+        _ = try await ask(listed, restored: nil)
+        var revisions = [
+            ("the backup store has", restore.backup?.choice?.archive.periods.last?.revision)
+        ]
+        let plan = try await restore.run(into: target) { plan in
+            // The members of a backup from other machines, such as production's, are not replaced.
+            let former = plan.formerMembers.flatMap(\.peerURLs)
+            let running = try await ask(
+                listed + (former.contains(where: own.contains) ? former : []),
+                restored: plan.cluster.id)
+            for doubt in running.doubts {
+                ToolOutput.note(
+                    "cannot tell whether a member still serves", ["error": doubt], level: "warn")
+            }
+            for peer in running.peers {
+                ToolOutput.note(
+                    "a member still runs; restoring it discards its newer writes",
+                    ["url": peer.url, "see": "restore.md#choose-the-recovery"], level: "warn")
+            }
+            let old = try? DatabaseFile.open(target.directory.database)
+            defer { old?.close() }
+            revisions.append(("the old data has", try? old.map(RevisionBump.latest)))
+            revisions.append(("a running member has", running.revision))
+        }
+        let discarded = revisions.compactMap { holder, last -> String? in
+            guard let last, let restored = plan.content?.revision, last > restored else {
+                return nil
+            }
+            return "discards: the revisions \(restored + 1) to at least \(last), which \(holder)"
+        }
+        report(restore, plan, target, discarded: discarded)
     }
 
     private func target() throws(ToolError) -> RestoreTarget {
@@ -239,10 +305,11 @@ struct RestoreCommand {
     }
 
     private func report(
-        _ restore: SnapshotRestore, _ plan: SnapshotRestore.Plan, _ target: RestoreTarget
+        _ restore: SnapshotRestore, _ plan: SnapshotRestore.Plan, _ target: RestoreTarget,
+        discarded: [String] = []
     ) {
         let cluster = plan.cluster
-        var lines = describe(restore, plan)
+        var lines = describe(restore, plan) + discarded
         lines.append("member:   \(cluster.local.name) in \(target.directory.root)")
         lines.append("cluster:  \(cluster.list)")
         lines += target.asides.map { "old data: \($0)" }

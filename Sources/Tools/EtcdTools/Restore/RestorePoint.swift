@@ -5,6 +5,7 @@ import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 
@@ -12,32 +13,14 @@ import RuntimeCore
 struct RestorePoint {
     /// The backups from which the replay can start, best first. Never empty.
     let backups: [StoredBackup]
-    var segments: [StoredSegment] = []
-    /// `nil` if the state is that of the backup.
-    var goal: ArchiveReplay.Goal?
+    let goal: ArchiveReplay.Goal
     /// Whether the state is the end of the archive, which a later upload would change.
     var isLatest = false
 }
 
-/// The backups and the segments of one backup line.
-struct LineArchive {
+extension LineArchive {
     /// How far the clocks of two members may differ before a time counts as ambiguous.
     private static let skewSeconds: Int64 = 2
-
-    let line: BackupLine
-    /// Sorted by their last index.
-    let segments: [StoredSegment]
-    let periods: [ArchivePeriod]
-    /// Whether a copy of the cluster has used the line, so that its last entries may be the copy's.
-    let isClosed: Bool
-
-    init(_ line: BackupLine, in store: any BackupStore) async throws(BackupError) {
-        self.line = line
-        let files = try await store.archive(of: line.id)
-        isClosed = files.contains { $0.name == SegmentName.closure(line.id) }
-        segments = files.compactMap(StoredSegment.init)
-        periods = ArchivePeriod.all(line.backups, segments)
-    }
 
     func latest() throws(ToolError) -> RestorePoint {
         let period = periods[periods.count - 1]
@@ -47,9 +30,7 @@ struct LineArchive {
                     + "copy; give an earlier point, or --index \(period.end) for the last one; see "
                     + "troubleshooting.md#the-archive-has-entries-of-another-cluster")
         }
-        var point =
-            period.segments.isEmpty
-            ? RestorePoint(backups: [line.newest]) : try point(index: period.end)
+        var point = try point(index: period.end)
         point.isLatest = true
         return point
     }
@@ -57,11 +38,8 @@ struct LineArchive {
     func point(index: UInt64) throws(ToolError) -> RestorePoint {
         let period = periods.first { $0.contains(index) }
         let backups = period?.backups.filter { $0.name.index <= index } ?? []
-        guard let period, !backups.isEmpty else {
-            throw unreachable("entry \(index)") { $0.index <= index }
-        }
-        return RestorePoint(
-            backups: backups.reversed(), segments: period.segments, goal: .index(index))
+        if backups.isEmpty { throw unreachable("entry \(index)") { $0.index <= index } }
+        return RestorePoint(backups: backups.reversed(), goal: .index(index))
     }
 
     func point(revision: Int64) throws(ToolError) -> RestorePoint {
@@ -71,8 +49,7 @@ struct LineArchive {
                 period.backups.filter { $0.name.revision < revision }.reversed()
                 + period.backups.filter { $0.name.revision == revision }
             if backups.isEmpty { continue }
-            return RestorePoint(
-                backups: backups, segments: period.segments, goal: .revision(revision))
+            return RestorePoint(backups: backups, goal: .revision(revision))
         }
         throw unreachable("revision \(revision)") { $0.revision <= revision }
     }
@@ -80,66 +57,73 @@ struct LineArchive {
     // MARK: Times
 
     /// Returns the state before the first entry that was applied after `time`.
-    func point(at time: WallTime, read: (StoredSegment) async throws -> ArchiveSegment) async throws
-        -> RestorePoint
-    {
-        let next = segments.first { $0.name.end > time }
-        guard let next else { return try pointOutsideSegments(at: time) }
-        try rejectAmbiguous(time, passedIn: next.name)
-        let previous = next.name.first - 1
-        let continues =
-            segments.contains { ($0.name.first...$0.name.last).contains(previous) }
-            || line.backups.contains { $0.name.index == previous && $0.name.time <= time }
-        if !continues, next.name.start > time { return try pointOutsideSegments(at: time) }
-        let entries: [ArchivedEntry]
-        do {
-            entries = try await read(next).entries
-        } catch let error as BackupError where error.kind == .corrupted {
-            throw Self.error("\(error)", lastPoint: "--index \(next.name.first - 1)")
-        }
-        let later = entries.drop { $0.time <= time }
-        if let late = later.prefix(while: \.isLate).last {
-            ToolOutput.note(
-                "the member that archived the next entries was catching up, so they may be older "
-                    + "or newer than --at",
-                ["to-include-them": "--index \(late.entry.index) or higher"],
-                level: "warn"
-            )
-        }
-        return try point(index: next.name.last - UInt64(later.count))
-    }
-
-    /// Returns the state at a time before, between or after the segments.
-    private func pointOutsideSegments(at time: WallTime) throws(ToolError) -> RestorePoint {
+    ///
+    /// - Throws: unless the store shows both that this state was reached by then, and that it still
+    ///   held. The end of the archive does not show that, because the last uploads may be lost.
+    func point(at time: WallTime) async throws -> RestorePoint {
         let text = CivilDate(time).text()
-        guard let backup = try BackupSource.select(text, from: line),
-            let position = periods.firstIndex(where: { $0.backups.contains(backup) })
-        else { throw unreachable(text) { _ in false } }
-        let period = periods[position]
-        let last = period.lastSegment.flatMap { $0.end <= time ? $0 : nil }
-        if last != nil || period.segments.isEmpty, hasGap(after: position) {
-            throw unreachable(text) { $0.index <= period.end }
+        guard var reached = try await index(reachedBy: time) else {
+            throw unreachable(text) { _ in false }
         }
-        ToolOutput.note(
-            "the archive has no later change up to --at; any such change is not restored",
-            ["last-change": CivilDate(last?.end ?? backup.name.time).text()], level: "warn")
-        guard let last, last.last > backup.name.index else {
-            return RestorePoint(backups: [backup])
+        // The entries up to `examined` have been read, and none after `reached` is known to precede
+        // the time. `doubtful` is the last change among them that may precede it nevertheless.
+        var examined = reached
+        var doubtful: ArchivedEntry?
+        var isLaterKnown = false
+        while !isLaterKnown, let (_, segment) = try await segment(after: examined) {
+            for next in segment.entries where next.entry.index.rawValue > examined {
+                isLaterKnown = next.time > time && !next.isLate
+                if isLaterKnown { break }
+                examined += 1
+                if next.time <= time {
+                    reached = examined
+                    doubtful = nil
+                } else if !EffectHash.isEmpty(next.hash, revision: next.revision) {
+                    doubtful = next
+                }
+            }
         }
-        return try position == periods.count - 1 ? latest() : point(index: last.last)
+        let stillHeld =
+            line.backups.contains { $0.name.index == examined && $0.name.time >= time }
+            || segments.contains { $0.name.last == examined && $0.name.end == time }
+        guard isLaterKnown || stillHeld else { throw unreachable(text) { $0.index <= examined } }
+        let point = try point(index: reached)
+        guard let doubtful else { return point }
+        throw Self.error(
+            "cannot restore \(text): the member that archived the entries up to --index "
+                + "\(doubtful.entry.index) (revision \(doubtful.revision)) was catching up, so "
+                + "their times are not known", lastPoint: "--index \(reached)")
     }
 
-    /// Returns whether entries are missing after a period. They are not missing before the archive
-    /// was first turned on, after it was turned off, or if the cluster has been idle since.
-    private func hasGap(after position: Int) -> Bool {
-        let period = periods[position]
-        let later = periods[(position + 1)...]
-        guard let next = later.first else { return false }
-        if later.allSatisfy(\.segments.isEmpty) {
-            return !period.segments.isEmpty && next.revision != period.revision
+    /// Returns an entry that was applied by `time`, near the last such entry; `nil` if none is known.
+    private func index(reachedBy time: WallTime) async throws -> UInt64? {
+        let earlier = segments.prefix { $0.name.end <= time }
+        let later = segments[earlier.endIndex...]
+        if let next = later.first { try rejectAmbiguous(time, passedIn: next.name) }
+        let witness = later.first { $0.name.start <= time } ?? earlier.last
+        let index = witness.map { $0.name.end <= time ? $0.name.last : $0.name.first }
+        if index.map({ candidates(after: $0).isEmpty }) ?? true,
+            let backup = try backup(madeBy: time), backup.index >= index ?? 0
+        {
+            return backup.index
         }
-        return !periods[...position].allSatisfy(\.segments.isEmpty)
-            || next.start != next.backups.first?.name.index
+        // The name alone could be that of a file from another archive.
+        if let witness { _ = try await firstIntact(of: [witness], after: witness.name.first - 1) }
+        return index
+    }
+
+    /// Returns the newest backup that was made by `time`, or whose name has exactly this time.
+    private func backup(madeBy time: WallTime) throws(ToolError) -> BackupName? {
+        let names = line.backups.map(\.name)
+        // The time in a name is rounded down.
+        let place = names.lastIndex { $0.time == time || $0.time.advanced(bySeconds: 1) <= time }
+        guard let place else { return nil }
+        if let earlier = names[..<place].first(where: { $0.time > time }) {
+            throw ToolError(
+                "a clock was wrong: \(earlier) was made before \(names[place]), so a time cannot "
+                    + "select a backup; give the URL of a backup file")
+        }
+        return names[place]
     }
 
     /// Throws if the clock has passed `time` in this segment, but shows an earlier time later on.
@@ -169,17 +153,28 @@ struct LineArchive {
             let period = periods.first(where: { $0.contains(backup.index) })
         else {
             return ToolError(
-                "cannot restore \(wanted): the oldest backup is \(line.backups[0].name)")
+                "cannot restore \(wanted): the oldest backup in \(store.url) is \(line.backups[0].name)"
+            )
         }
         let reason =
-            periods.first { $0.start > period.end }.map {
+            segments.isEmpty
+            ? "the store has no archive, so it has only the states of its backups"
+            : periods.first { $0.start > period.end }.map {
                 "the entries \(period.end + 1) to \($0.start) are missing from the archive"
-            } ?? "the archive ends before it"
-        let time = CivilDate(period.lastSegment?.end ?? backup.time).text()
-        let choice = period.end > backup.index ? "--index \(period.end)" : "the backup \(backup)"
+            } ?? "the archive ends before it; the cluster was idle, or has not uploaded the rest"
+        func describe(_ backup: BackupName) -> String {
+            "the backup \(store.url)/\(backup) (revision \(backup.revision) at "
+                + "\(CivilDate(backup.time).text()))"
+        }
+        let last = period.lastSegment.map {
+            "--index \($0.last) (revision \($0.revision) at \(CivilDate($0.end).text()))"
+        }
+        let next = line.backups.first { $0.name.index > period.end }.map {
+            ", and the next one is \(describe($0.name))"
+        }
         return Self.error(
             "cannot restore \(wanted): \(reason)",
-            lastPoint: "\(choice) (revision \(period.revision) at \(time))")
+            lastPoint: (last ?? describe(backup)) + (next ?? ""))
     }
 
     static func error(_ problem: String, lastPoint: String) -> ToolError {

@@ -63,6 +63,7 @@ final class RestoreTarget {
 
     /// Moves existing data aside, and makes `download` the member's database.
     func install() throws {
+        precondition(!undoSteps.isEmpty, "`prepare` comes first")
         // A member may have started during the download.
         if policy != .needsEmptyDirectory { try checkUnused() }
         if policy == .movesAside {

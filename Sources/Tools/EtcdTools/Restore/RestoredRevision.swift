@@ -5,24 +5,36 @@ import EtcdCommandLine
 /// The facts from which a restore decides how much to raise the revision. Clients may have seen
 /// higher revisions than the backup has, and must not see those numbers again with other content.
 struct RestoredRevision {
+    /// Who else restores the same database. All members must get the same revision.
+    enum Role {
+        case onlyMember
+        /// This restore chooses the amount, and prints the command for the other members.
+        case firstOfSeveral
+        /// The operator gives each member its flags.
+        case oneOfSeveral
+    }
+
+    enum Source {
+        /// A file that may have the last writes. As with etcd, it keeps its revision.
+        case file
+        /// A scheduled backup, which is always older than the last writes.
+        case scheduled
+        /// The database of a member whose WAL is corrupted or missing.
+        case incompleteDatabase
+        /// A backup that may be older than an earlier restore, which has raised the revision.
+        case beforeEarlierRestore
+    }
+
     /// The default amount by which the revision is raised. It is more revisions than a cluster
     /// writes between a backup and its restore.
     private static let margin: UInt64 = 1_000_000_000
 
     /// `--bump-revision`; `nil` if it is not given.
     let given: UInt64?
-    /// Whether several members restore the same database. They must all get the same revision.
-    let isShared: Bool
-    /// Whether the source counts as a scheduled backup, which is always older than the last writes.
-    var isScheduled: Bool
-    /// Whether this restore chooses the amount for all members, and prints the command for them.
-    var choosesForAll = false
+    let role: Role
+    let source: Source
     /// The highest revision of the backups in the same directory or store as the source.
-    var highest: Int64 = 0
-    /// Whether the source is the database of a member whose WAL is corrupted or missing.
-    var lacksWrites = false
-    /// Whether the source may be older than an earlier restore, which has raised the revision.
-    var mayPrecedeRestore = false
+    let highest: Int64
 
     /// Returns the amount by which to raise the revision.
     ///
@@ -30,21 +42,22 @@ struct RestoredRevision {
     /// - Throws: if several members restore from a URL and need a larger amount. The operator must
     ///   give it, because each member may see different backups and compute a different amount.
     func bump(restored: () throws -> Int64) throws -> UInt64 {
+        precondition(role != .firstOfSeveral || given == nil, "a given amount is not chosen")
+        let isShared = role == .oneOfSeveral
         let known = try highest > 0 ? UInt64(clamping: highest - restored()) : 0
-        let gap = max(known, mayPrecedeRestore ? Self.margin : 0)
-        let usual = given ?? (isScheduled ? Self.margin : 0)
-        if gap == 0, !lacksWrites { return usual }
+        let gap = max(known, source == .beforeEarlierRestore ? Self.margin : 0)
+        let usual = given ?? (source == .scheduled ? Self.margin : 0)
+        if gap == 0, source != .incompleteDatabase { return usual }
         // A gap near the margin means that an earlier restore has raised the revision. That cluster
         // went on writing after its last backup, so the margin is added to the gap.
         let isFar = gap > Self.margin / 2
         if usual > gap + (isFar ? Self.margin / 2 : 0) { return usual }
         let needed = Self.margin + (isFar ? gap : 0)
-        if choosesForAll { return needed }
         let reason =
             known > 0 ? "another backup has revision \(highest)" : "the end of the WAL may be lost"
         // The other members may not see the same reason, so this only warns. Like etcd's tool, a
         // restore from a file then keeps the revision.
-        if given == 0 || isShared && (given != nil || !isScheduled) {
+        if given == 0 || isShared && (given != nil || source != .scheduled) {
             let advice = Self.flags(needed) + (isShared ? ", the same on all members" : "")
             ToolOutput.note(
                 "the revision goes back; resumed watchers will miss events",

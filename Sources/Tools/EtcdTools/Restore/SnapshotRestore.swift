@@ -9,6 +9,9 @@ import EtcdConfig
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
+import EtcdProto
+import EtcdStateMachine
+import Raft
 import RuntimeCore
 import RuntimePosix
 
@@ -40,7 +43,9 @@ struct SnapshotRestore {
         let bump: UInt64
         var content: BackupContent?
         /// `nil` unless the restore has chosen among the backups of a store.
-        var origin: Origin?
+        var origin: LineArchive.Origin?
+        /// The members in the backup.
+        var formerMembers: [Member] = []
     }
 
     let source: String
@@ -50,13 +55,16 @@ struct SnapshotRestore {
     let skipsDigest: Bool
     /// `--bump-revision`; `nil` if it is not given.
     let givenBump: UInt64?
-    var skipsChecksums = false
-    var identities: [AgeKey] = []
+    var download = BackupDownload()
     private let files = PosixFileSystem()
 
     /// Creates the data directory. After a failure, the directories are as they were before.
+    ///
+    /// - Parameter approve: called before existing data is touched. It throws to stop the restore.
     @discardableResult
-    func run(into target: RestoreTarget) async throws(ToolError) -> Plan {
+    func run(into target: RestoreTarget, approve: (Plan) async throws -> Void = { _ in })
+        async throws(ToolError) -> Plan
+    {
         let directory = target.directory
         let fields: KeyValuePairs = [
             "path": source, "wal-dir": directory.wal, "data-dir": directory.root,
@@ -67,6 +75,8 @@ struct SnapshotRestore {
             ToolOutput.note("restoring snapshot", fields)
             var plan = try await load(into: target.download)
             if case .configured = members { plan.content = try? BackupContent(of: target.download) }
+            try await approve(plan)
+            try disarmAlarms(in: target.download)
             if plan.bump > 0 {
                 ToolOutput.note("bumping latest revision", ["bump-amount": "\(plan.bump)"])
             }
@@ -135,27 +145,43 @@ struct SnapshotRestore {
     /// Writes the database of the backup to `path`, verifies it, and plans the new cluster.
     private func load(into path: String) async throws -> Plan {
         var hasDigest = true
-        var origin: Origin?
-        if let backup, let point = backup.point {
-            origin = try await reach(point, in: backup.store, at: path)
+        var origin: LineArchive.Origin?
+        if let (point, archive) = backup?.choice {
+            origin = try await archive.reach(point, at: path)
         } else if let backup {
-            try await fetch(backup.file, from: backup.store, to: path)
+            try await download.fetch(backup.file, from: backup.store, to: path)
         } else if BackupSource.isEncrypted(source) {
             let (store, file) = try BackupSource.local(source)
-            try await fetch(file, from: store, to: path)
+            try await download.fetch(file, from: store, to: path)
         } else {
             hasDigest = try copyDatabase(to: path)
-            warnIfKeyIsUnused()
+            download.warnIfKeyIsUnused()
         }
-        if origin == nil { try verifyPages(of: path) }
+        if origin == nil { try download.verifyPages(of: path, from: source) }
         var plan = try plan(for: path, hasDigest: hasDigest)
         plan.origin = origin
         return plan
     }
 
-    private func warnIfKeyIsUnused() {
-        if identities.isEmpty { return }
-        ToolOutput.note("the backup is not encrypted, so the key was not tested", level: "warn")
+    /// Deletes the alarms of the former members, which would make the new cluster reject requests.
+    private func disarmAlarms(in path: String) throws {
+        let backend = try Backend.open(
+            path: path, in: files, buckets: V3State.buckets, settings: Backend.Settings())
+        defer { backend.close() }
+        // Other members may be restored by etcd's tool, which keeps alarms. NOSPACE need not risk
+        // that difference, because the members end it through Raft.
+        let kinds: [AlarmType] = members.needsExplicitChoices ? [.corrupt] : [.corrupt, .nospace]
+        for alarm in Alarms.remove(kinds, from: backend) {
+            let doubt =
+                alarm.alarm == .corrupt ? "; if that member made the backup, keys may be wrong" : ""
+            ToolOutput.note(
+                "disarming the alarm \(alarm.alarm.name) of a former member\(doubt)",
+                [
+                    "member-id": "\(MemberID(alarm.memberID))",
+                    "required": "restore all members with etcd-swift; etcd's tool keeps the alarm",
+                ], level: "warn")
+            try backend.commit()
+        }
     }
 
     /// Chooses the members and the revision for the database at `path`.
@@ -172,15 +198,15 @@ struct SnapshotRestore {
             }
         }
         let planned = try cluster(bump: givenBump ?? 0)
-        var revision = RestoredRevision(
-            given: givenBump, isShared: planned.members.count > 1, isScheduled: backup != nil)
+        var role: RestoredRevision.Role = planned.members.count > 1 ? .oneOfSeveral : .onlyMember
+        var kind = backup == nil ? replayLog(onto: path, isBackup: hasDigest, as: role) : .scheduled
         var known = backup?.names ?? backupsBesideSource
         if case .configured = members {
-            revision.choosesForAll = givenBump == nil
+            if role == .oneOfSeveral, givenBump == nil { role = .firstOfSeveral }
             if source.split(separator: "/").last.flatMap(BackupName.init) != nil {
-                revision.isScheduled = true
+                kind = .scheduled
             }
-            if revision.isShared, givenBump != nil,
+            if role == .oneOfSeveral,
                 known.contains(where: { $0.cluster == planned.id })
             {
                 // The usual advice, a higher revision, would be wrong for the last member.
@@ -192,31 +218,11 @@ struct SnapshotRestore {
                     level: "warn")
             }
         }
-        revision.highest = known.map(\.revision).max() ?? 0
-        if backup == nil { replayLog(onto: path, isBackup: hasDigest, revision: &revision) }
+        let revision = RestoredRevision(
+            given: givenBump, role: role, source: kind, highest: known.map(\.revision).max() ?? 0)
         let bump = try revision.bump { try read { try RevisionBump.latest(in: $0) } }
-        return Plan(cluster: try cluster(bump: bump), bump: bump)
-    }
-
-    /// Verifies the checksums of the copied database. With `--skip-checksums`, deletes the
-    /// checksums instead.
-    func verifyPages(of path: String) throws {
-        if skipsChecksums {
-            ToolOutput.note(
-                "ignoring the checksums; keys may be wrong or missing", ["path": source],
-                level: "warn")
-            return try Backend.removeChecksums(path: path, in: files)
-        }
-        let backend = try Backend.openReadOnly(path: path, in: files, buckets: [])
-        defer { backend.close() }
-        do {
-            try backend.showingProgress("checking") { try backend.committedSnapshot().verify() }
-        } catch BackendError.corrupt(let reason) {
-            throw ToolError(
-                "\(source) is corrupted (\(reason)). Restore another backup, or another member's "
-                    + "database. If this is the last copy, --skip-checksums restores it, but "
-                    + "keys may be wrong or missing")
-        }
+        let former = try read { DatabaseRecords.membership(in: $0, otherwise: Cluster()).members }
+        return Plan(cluster: try cluster(bump: bump), bump: bump, formerMembers: former)
     }
 
     /// Prints etcd's log message "added member". Some scripts wait for it.
@@ -227,24 +233,6 @@ struct SnapshotRestore {
                 "cluster-id": cluster.id, "added-peer-id": "\(member.id)",
                 "added-peer-peer-urls": member.peerURLs.joined(separator: ","),
             ])
-    }
-
-    /// Downloads and decrypts a backup. Verifies the digest at its end, and leaves the digest out
-    /// of the copy.
-    func fetch(_ file: StoredFile, from store: any BackupStore, to path: String)
-        async throws
-    {
-        let output = try files.open(path, .replace, permissions: 0o600)
-        defer { output.close() }
-        let progress = ProgressLine("restoring \(file.name)")
-        defer { progress.finish() }
-        try await store.readDatabase(file, identities: identities) { offset, bytes in
-            try output.write(bytes, at: offset)
-            progress.advance(to: offset + bytes.count, of: file.size)
-        }
-        try output.sync()
-        // Only encryption makes the file longer than the database with its digest.
-        if try file.size <= output.size() + Self.digestBytes { warnIfKeyIsUnused() }
     }
 
     /// Copies the source file to `path`. Verifies the digest at its end unless `skipsDigest` is
@@ -296,24 +284,26 @@ struct SnapshotRestore {
     /// restored copy. After a crash, such a database lacks the last writes, including acknowledged
     /// ones, and the changes of v2 keys since the last snapshot.
     ///
-    /// - Parameters:
-    ///   - isBackup: whether the source is a backup that was put in the place of the database.
-    ///   - revision: updated if writes may be missing.
-    private func replayLog(onto copy: String, isBackup: Bool, revision: inout RestoredRevision) {
+    /// - Parameter isBackup: whether the source is a backup in the place of the database.
+    /// - Returns: what the source has turned out to be.
+    private func replayLog(onto copy: String, isBackup: Bool, as role: RestoredRevision.Role)
+        -> RestoredRevision.Source
+    {
         let place = "/member/snap/db"
         let path = files.resolved(source) ?? source
-        guard path.hasSuffix(place) else { return }
+        guard path.hasSuffix(place) else { return .file }
         let origin = DataDirectory(root: String(path.dropLast(place.count)), walDirectory: "")
         // All members need the same state, and the others may be restored from a copy without the
         // WAL.
-        if revision.isShared {
-            return ToolOutput.note(
+        if role != .onlyMember {
+            ToolOutput.note(
                 "ignoring the WAL beside the database; the last writes and v2 keys may be missing",
                 [
                     "recommended":
                         "to keep them, restore one member alone, and let the other members join it"
                 ],
                 level: "warn")
+            return .file
         }
         let (problem, outcome): (String, String)
         do {
@@ -324,7 +314,7 @@ struct SnapshotRestore {
                 ToolOutput.note(
                     "applied the WAL beside the database",
                     ["wal-dir": origin.wal, "index": "\(log.last)"])
-                guard isBackup, log.beginsWithRestore else { return }
+                guard isBackup, log.beginsWithRestore else { return .file }
                 ToolOutput.note(
                     "the WAL begins with an earlier restore; the result is correct only if the "
                         + "backup is newer than that restore",
@@ -333,8 +323,7 @@ struct SnapshotRestore {
                             "move the backup out of this data directory, and restore it again"
                     ],
                     level: "warn")
-                revision.mayPrecedeRestore = true
-                return
+                return .beforeEarlierRestore
             }
             problem = corruption
             outcome = log.outcome
@@ -350,7 +339,7 @@ struct SnapshotRestore {
             "cannot apply the whole WAL beside the database",
             ["wal-dir": origin.wal, "error": problem, "result": outcome + (hasWAL ? "" : advice)],
             level: "warn")
-        revision.lacksWrites = true
+        return .incompleteDatabase
     }
 
     /// Formats bytes as Go does.

@@ -87,7 +87,7 @@ extension SimulatedCluster {
             guard let process = peer.process, process.replica.status.corruption?.part != .database
             else { return respond(nil) }
             let address = process.procedures.address { reply in
-                if case .database(let pinned) = reply { respond(pinned.image) }
+                if case .database(let pinned, _, _) = reply { respond(pinned.image) }
             }
             _ = process.handler.maintenance.openDatabase(address: address)
         } done: { (images: [String: [UInt8]]) in

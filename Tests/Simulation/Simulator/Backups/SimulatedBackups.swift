@@ -256,7 +256,7 @@ final class SimulatedBackups {
             return respond(opened, to: job)
         }
         let address = process.procedures.address { [self] reply in
-            guard case .database(let pinned) = reply else {
+            guard case .database(let pinned, _, _) = reply else {
                 return respond(Self.unavailable, to: job)
             }
             job.state.image = pinned.image

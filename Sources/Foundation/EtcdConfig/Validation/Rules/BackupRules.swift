@@ -16,7 +16,13 @@ struct BackupRules {
                 "backup-archive-interval", "--backup-archive-interval must be 0, or from 1s to 1h",
                 suggesting: "10s")
         }
-        if url.isEmpty { return nil }
+        if url.isEmpty {
+            let unused = ["backup-recipients", "backup-s3-endpoint", "backup-s3-credentials-file"]
+            if let name = unused.first(where: settings.hasText) {
+                findings.warning(name, "--\(name) is set, but backups are off without --backup-url")
+            }
+            return nil
+        }
         let location = value("backup-url") { () throws(ValueError) in try BackupLocation(url) }
         let text = settings.text("backup-retention")
         let retention = value("backup-retention") { () throws(ValueError) in

@@ -125,6 +125,7 @@ struct V3UndoKeys: UndoKeys {
             message += " The oldest state that is available is \(known.text)."
             if oldest > 1, !reason.contains("future") {
                 message += " For an older one, use --from-backup together with --to."
+                message += " That deletes the keys created since, unless you add --keep-new."
                 for path in KeyFile.saved(for: (try? await clusterID()) ?? "") {
                     message += " To finish an earlier undo, give --resume \(path)."
                 }

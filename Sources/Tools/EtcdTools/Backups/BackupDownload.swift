@@ -1,0 +1,76 @@
+//  Copies a backup to a local file, and verifies it.
+
+import EtcdBackend
+import EtcdBackup
+import EtcdBackupPolicy
+import EtcdCommandLine
+import EtcdConfig
+import RuntimeCore
+import RuntimePosix
+
+/// The keys with which a command reads backups, and the checks that its operator has turned off.
+struct BackupDownload {
+    var identities: [AgeKey] = []
+    var allowsUnencrypted = false
+    var skipsChecksums = false
+
+    /// Downloads and decrypts a backup. Verifies the digest at its end, and leaves the digest out
+    /// of the copy.
+    func fetch(_ file: StoredFile, from store: any BackupStore, to path: String) async throws {
+        let output = try PosixFileSystem().open(path, .replace, permissions: 0o600)
+        defer { output.close() }
+        let progress = ProgressLine("reading \(file.name)")
+        defer { progress.finish() }
+        let digest = try await store.readDatabase(file, identities: identities) { offset, bytes in
+            try output.write(bytes, at: offset)
+            progress.advance(to: offset + bytes.count, of: file.size)
+        }
+        try output.sync()
+        // Only encryption makes the file longer than the database with its digest.
+        if try file.size <= output.size() + digest.count { warnIfKeyIsUnused() }
+    }
+
+    func warnIfKeyIsUnused() {
+        if identities.isEmpty { return }
+        ToolOutput.note("the backup is not encrypted, so the key was not tested", level: "warn")
+    }
+
+    /// Verifies the checksums of the database that was copied from `source` to `path`. With
+    /// `skipsChecksums`, deletes the checksums instead.
+    func verifyPages(of path: String, from source: String) throws {
+        if skipsChecksums {
+            ToolOutput.note(
+                "ignoring the checksums; keys may be wrong or missing", ["path": source],
+                level: "warn")
+            return try Backend.removeChecksums(path: path, in: PosixFileSystem())
+        }
+        let backend = try Backend.openReadOnly(path: path, in: PosixFileSystem(), buckets: [])
+        defer { backend.close() }
+        do {
+            try backend.showingProgress("checking") { try backend.committedSnapshot().verify() }
+        } catch BackendError.corrupt(let reason) {
+            throw BackupError(
+                "\(source) is corrupted (\(reason)). Restore another backup, or another member's "
+                    + "database. If this is the last copy, --skip-checksums restores it, but "
+                    + "keys may be wrong or missing", kind: .corrupted)
+        }
+    }
+}
+
+extension BackupDownload {
+    /// Reads `ProgramCommand.keyOptions`. The files of `--identity-file` may be pipes.
+    init(_ invocation: ToolInvocation) throws(ToolError) {
+        self.init(allowsUnencrypted: invocation.isOn("allow-unencrypted"))
+        for path in invocation.list("identity-file") where invocation.isGiven("identity-file") {
+            do {
+                // A pipe of another user, as in a container, cannot be opened again.
+                let bytes =
+                    path == "/dev/stdin" ? ToolInput.all() : try PosixFileSystem().readToEnd(path)
+                identities += try AgeKey.identities(in: String(decoding: bytes, as: UTF8.self))
+            } catch {
+                let reason = (error as? FileError)?.reason ?? "\(error)"
+                throw ToolError("--identity-file \(path): \(reason)")
+            }
+        }
+    }
+}

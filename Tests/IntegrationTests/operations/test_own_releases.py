@@ -1,0 +1,33 @@
+"""Every build opens and restores the files of our earlier releases (testdata/own/record.py). If this fails, fix the
+program, and not the recording."""
+
+import pathlib
+
+import pytest
+
+import harness
+import recorded_data
+from recovery import assert_recovered
+from test_backup import listed, restored
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
+RELEASES = sorted((pathlib.Path(__file__).parents[1] / "testdata/own").glob("*.zip"))
+assert RELEASES
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.stem)
+def test_release(release, closing, tmp_path):
+    expected = recorded_data.unpack(release, tmp_path)["state"]
+    url, key = f"file://{tmp_path}/store", f"--identity-file={tmp_path}/key"
+    rows, done = listed(url, "--check", key)
+    assert done.returncode == 0 and rows[-1][0] == "restorable", done
+
+    opened = closing(harness.Member("infra0"))
+    (tmp_path / "data").rename(opened.data_dir)
+    assert recorded_data.state_of(opened.start().wait_ready()) == expected
+    assert opened.value("/v2key") == "value"
+    assert_recovered([restored(closing, f"{url}/{rows[0][0]}", key)], {"first": "value"}, only="")
+    member = restored(closing, url, key, "--bump-revision", "0")
+    assert recorded_data.state_of(member) | {"members": None} == expected | {"members": None}
+    assert member.value("/first") == member.value("/v2key") == "value"
+    assert_recovered([member], {"last": "value"})
