@@ -94,7 +94,7 @@ package struct DataLossWatch: Sendable {
         }
     }
 
-    /// Returns whether another line of the same cluster has writes that this line has not inherited.
+    /// Returns whether another line of the same cluster has writes that this line lacks.
     private func isBehind(_ lineage: BackupLineage, _ files: [StoredFile]) async throws -> Bool {
         for line in BackupLine.all(in: files.compactMap(StoredBackup.init))
         where line.id != lineage.line && line.newest.name.cluster == lineage.clusterText {

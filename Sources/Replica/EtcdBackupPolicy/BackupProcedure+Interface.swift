@@ -26,7 +26,7 @@ extension BackupProcedure {
         /// Pin the current state of the database, and check it for corruption. Response: `opened`.
         case openDatabase
         /// Save the pinned state, read the file back, and delete the file if it differs. Response:
-        /// `saved`, or `opened` if a failed attempt has released that state, and a new one is pinned.
+        /// `saved`, or `opened` with a new state if a failed attempt has released the former one.
         case save(BackupName)
         /// Read a file, and verify its SHA-256. Response: `done`.
         case check(StoredFile)

@@ -28,20 +28,27 @@ struct QuorumRecovery {
 
     /// Looks into the member's backup store. A store that fails must not hold up the recovery.
     mutating func readStore(_ access: StoreAccess) async {
-        guard let record = BackupRecord(in: directory, PosixFileSystem()) else { return }
-        let url = access.member?["backup-url"] ?? record.url
+        let record = BackupRecord(in: directory, PosixFileSystem())
+        guard let url = access.member?["backup-url"] ?? record?.url else { return }
         do {
+            guard let record else { throw ToolError("the member has recorded no backup line") }
             let store = try access.store(at: url, stallSeconds: StoreLimits.memberStallSeconds)
             let lines = BackupLine.all(in: try await store.backups())
             guard let line = lines.first(where: { $0.id == record.line }) else {
                 throw ToolError("\(url) has no backups of the line \(record.line)")
             }
-            let command = "etcd-swift snapshot restore \(url) --line \(line.id) --move-aside"
+            var words = [
+                "etcd-swift", "snapshot", "restore", url, "--line", line.id, "--move-aside",
+            ]
+            for name in StoreAccess.flags.map(\.name) {
+                words += access.invocation.values(name).map { "--\(name)=\($0)" }
+            }
+            let command = words.map { Bytes($0).shellText }.joined(separator: " ")
             stored = (try await store.lastPeriod(of: line), command)
         } catch {
             ToolOutput.note(
                 "cannot tell whether the backup store has newer writes than this member",
-                ["error": (error as? ToolError)?.message ?? "\(error)"], level: "warn")
+                ["error": ToolError(any: error).message], level: "warn")
         }
     }
 

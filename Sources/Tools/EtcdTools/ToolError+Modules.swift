@@ -5,8 +5,15 @@ import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdWAL
+import RuntimeCore
 
 extension ToolError {
+    init(any error: any Error) {
+        self =
+            (error as? FileError).map { ToolError($0) } ?? error as? ToolError
+            ?? ToolError("\(error)")
+    }
+
     init(_ error: BackendError) {
         switch error {
         case .file(let error): self.init(error)

@@ -35,6 +35,18 @@ def now():
     return datetime.datetime.now(datetime.timezone.utc).isoformat()
 
 
+def exact_moment(member, *flags):
+    """Returns a time of the present state. The next entry must have an exact time, which it lacks if the member
+    has just been stalled by a busy machine."""
+    def attempt():
+        moment = now()
+        with Client(member.client) as client:
+            client.grant(600)
+        await_archive(member)
+        return "catching up" not in restore(member, "--dry-run", "--at", moment, *flags).stderr and moment
+    return eventually(attempt, 40, "an entry with an exact time")
+
+
 @contextlib.contextmanager
 def writing(member):
     """Writes until the member fails. Yields a list with the time of each acknowledged write."""
@@ -60,7 +72,7 @@ def test_drill(closing, tmp_path):
     put(first, 5, "confidential")
     # The member that uploads must have applied the writes before this moment.
     expected, *_ = [content(member) for member in cluster.members]
-    moment = now()
+    moment = exact_moment(first, "--identity-file", key)
     with Client(first.client) as client:
         client.delete("key", range_end="kez")
         assert client.call("Compact", revision=7).ok

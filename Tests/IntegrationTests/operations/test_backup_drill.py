@@ -65,7 +65,8 @@ def test_total_loss(closing, tmp_path):
         eventually(lambda: f"snapshot restore --line {line} " in member.current_log(), 30, "the advice")
     assert diagnose("--endpoints", first.client)["revision-went-back"]["severity"] == "problem"
     eventually(lambda: listed(url)[0][-1][5] != line, 30, "a backup of the empty cluster")
-    assert "v3 keys:  5" in restore(first, "--dry-run", "--identity-file", key).stdout
+    assert "LACKS THE DATA" in restore(first, "--dry-run", "--identity-file", key).stderr
+    assert "v3 keys:  5" in restore(first, "--dry-run", "--line", line, "--identity-file", key).stdout
     assert restore(first, "--move-aside").stderr.count("LACKS THE DATA") == 1
     assert "stop the member" in restore(first, "--line", line, "--move-aside", "--identity-file", key).stderr
     assert "may be the only copy" in harness.run([US, "snapshot", "remove", url, "--line", line], data="").stderr

@@ -14,7 +14,7 @@ import pytest
 import harness
 from harness import eventually
 from recovery import assert_recovered
-from test_archive import archiving, await_archive, now
+from test_archive import archiving, await_archive, exact_moment, now
 from test_backup import US, assert_restored, content, listed, metric, restored
 from test_backup_drill import configuration, new_key, restore
 from test_backup_safety import Store, await_backups, backing_up, put, rejection, url  # noqa: F401, a fixture
@@ -35,7 +35,6 @@ def archived(member, count, value="value"):
     """Writes keys, and returns a time after them when they are in the archive."""
     await_archive(member)
     put(member, count, value)
-    content(member)
     await_archive(member)
     return now()
 
@@ -78,7 +77,8 @@ def test_request_without_a_response(start, closing):
 
 def test_undo_after_the_last_backup(start, url):  # noqa: F811
     member = start(flags=[*archiving(url), *RARELY])
-    moment = archived(member, 20)
+    archived(member, 20)
+    moment = exact_moment(member)
     undo = [US, "ctl", "undo", "key", "--prefix", "--from-backup", url, "--yes", "--endpoints", member.client]
     for point in (moment, "21"):
         with Client(member.client) as client:
@@ -102,6 +102,11 @@ def test_restore_beside_a_quorum(closing, url):  # noqa: F811
     for words in (["--move-aside"], [], ["--move-aside", "--initial-cluster", f"{down.name}={down.peer}"]):
         refused = restore(down, *words)
         assert refused.returncode == 1 and "members.md#replace-a-member" in refused.stderr, refused
+    for member in others:
+        member.pause()
+    assert "cannot tell whether the cluster still serves" in restore(down, "--move-aside").stderr
+    for member in others:
+        member.resume()
     assert set(Path(down.data_dir).rglob("*")) == before
 
     printed = restore(down, f"{url}/{name}", "--move-aside", "--discard-newer").stdout

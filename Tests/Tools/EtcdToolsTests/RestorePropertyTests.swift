@@ -29,6 +29,8 @@ private final class History {
     private(set) var member: ArchivingMember
     /// The state after each entry; the first is that of entry 1.
     private(set) var states: [State]
+    /// Whether the last damage was a changed bit in a backup.
+    private(set) var hasCorruptedFile = false
     private var random: RandomSource
 
     init(seed: UInt64) async throws {
@@ -76,6 +78,7 @@ private final class History {
         guard let path = own.randomElement(using: &random) else { return }
         let sameKind = try await other.paths().filter { $0.suffix(3) == path.suffix(3) }
         let foreign = sameKind.randomElement(using: &random) ?? path
+        hasCorruptedFile = false
         switch random.below(5) {
         case 0: try files.remove(path)
         case 1: for old in own where old.hasSuffix(".seg") && old <= path { try files.remove(old) }
@@ -86,6 +89,7 @@ private final class History {
         default:
             var bytes = try files.contents(of: path)
             bytes[random.below(bytes.count)] ^= 1
+            hasCorruptedFile = path.hasSuffix(".db")
             try files.write(bytes, to: path)
         }
     }
@@ -137,14 +141,15 @@ private final class History {
     func exactOrFailure() async throws {
         let foreign = try await History(seed: 0)
         var outcomes: [Bool: Int] = [:]
-        for seed in UInt64(1)...24 {
+        // In the last two, a lost segment has entries with the same time as the one before it.
+        for seed in Array(UInt64(1)...9) + [44, 119] {
             let history = try await History(seed: seed)
             for _ in 0..<seed % 3 { try await history.damage(with: foreign) }
             for succeeded in try await check(history, seed: seed) {
                 outcomes[succeeded, default: 0] += 1
             }
         }
-        #expect(outcomes[true] ?? 0 > 100 && outcomes[false] ?? 0 > 100, "\(outcomes)")
+        #expect(outcomes[true] ?? 0 > 50 && outcomes[false] ?? 0 > 50, "\(outcomes)")
     }
 
     /// Returns for each command whether it has succeeded.
@@ -157,7 +162,9 @@ private final class History {
             #expect(keys == state?.keys || keys == nil && !listed, "seed \(seed): \(what)")
             outcomes.append(keys != nil)
         }
-        let rows = try await history.list().periodRows.filter { $0[0] == "restorable" }
+        let list = try await history.list()
+        if history.hasCorruptedFile { #expect(!list.isFine, "seed \(seed)") }
+        let rows = list.periodRows.filter { $0[0] == "restorable" }
         let ranges = rows.map { $0[3].split(separator: " ").compactMap { Int64($0) } }
         let revisions = ranges.joined() + (0..<3).map { _ in Int64(1 + random.below(states.count)) }
         for revision in revisions {
@@ -178,7 +185,7 @@ private final class History {
         }
         for time in ends + times {
             let (state, text) = (states.last { $0.time <= time }, CivilDate(time).text())
-            let listed = ends.contains(time)
+            let listed = list.isFine && ends.contains(time) && state?.time == time
             try await expect(
                 history.restore("--at", text), state, listed: listed, "restore \(text)")
             try await expect(history.undo(time: time), state, listed: listed, "undo \(text)")

@@ -21,6 +21,9 @@ import RuntimePosix
 
 /// Runs the scheduled backups: gives `BackupTask` access to the member's database and state.
 struct MemberBackups: Sendable {
+    /// For how many more segments of a long WAL (`--max-wals`) each backup leaves room.
+    private static let walSegmentsAhead = 8
+
     let settings: BackupSettings
     let metrics: BackupMetrics
     /// `nil` without an archive.
@@ -88,38 +91,40 @@ struct MemberBackups: Sendable {
 
     /// Returns how many more bytes the member's own files may need on the file system of `path`.
     private func reservedBytes(at path: String) -> Int {
-        var bytes = 0
-        if Self.sizeOfFileSystem(with: path, and: directory.wal) != nil {
+        func size(of folder: String, prefix: String = "") -> Int {
             let files = PosixFileSystem()
-            let present = ((try? files.list(directory.wal)) ?? []).reduce(0) {
-                $0 + ((try? files.info("\(directory.wal)/\($1)"))?.size ?? 0)
+            return ((try? files.list(folder)) ?? []).filter { $0.hasPrefix(prefix) }.reduce(0) {
+                $0 + ((try? files.info("\(folder)/\($1)"))?.size ?? 0)
             }
-            // Up to four segments follow the last snapshot, and two more files are being prepared.
-            let segments = min(max(4, replica.configuration.maxWALs), 1 << 20) + 2
-            bytes += max(0, segments * Limits.walSegmentBytes - present)
         }
-        if let size = Self.sizeOfFileSystem(with: path, and: directory.snapshots) {
-            // One half is for the growth until the next backup, and one for a received snapshot.
+        var bytes = 0
+        if Self.shareSpace(path, directory.wal) {
+            let kept = replica.configuration.maxWALs == 0 ? .max : replica.configuration.maxWALs
+            let present = size(of: directory.wal) / Limits.walSegmentBytes
+            // Up to four segments follow the last snapshot, and two more files are being prepared.
+            let missing = min(max(4, kept) - present, Self.walSegmentsAhead) + 2
+            bytes += max(0, missing) * Limits.walSegmentBytes
+        }
+        if Self.shareSpace(path, directory.snapshots) {
+            // One half is for the growth until the next backup, and one for a received snapshot. On
+            // a disk that is too small for the quota, the database gets as much as the backups.
             let quota = Int(replica.v3.quota.bytes ?? .max)
-            bytes += 2 * max(replica.v3.backend.sizeBytes, min(quota, size / 20))
+            let share = size(of: path, prefix: "etcd-") / 2
+            bytes += 2 * max(replica.v3.backend.sizeBytes, min(quota, share))
         }
         return bytes
     }
 
-    /// Returns the size of the file system in bytes; `nil` unless both paths share its free space.
-    private static func sizeOfFileSystem(with path: String, and other: String) -> Int? {
+    /// Returns whether both paths are on one file system.
+    private static func shareSpace(_ path: String, _ other: String) -> Bool {
         var (first, second) = (statvfs(), statvfs())
         var (firstFile, secondFile) = (stat(), stat())
         guard statvfs(path, &first) == 0, statvfs(other, &second) == 0,
             stat(path, &firstFile) == 0, stat(other, &secondFile) == 0
-        else { return nil }
-        // Subvolumes and overlays have their own device numbers, but the same free space, apart
-        // from the writes between the two calls.
-        let free = [first, second].map { Int(clamping: $0.f_bavail &* $0.f_frsize) }
-        guard firstFile.st_dev == secondFile.st_dev || abs(free[0] - free[1]) <= 1 << 20 else {
-            return nil
-        }
-        return Int(clamping: second.f_blocks &* second.f_frsize)
+        else { return false }
+        // Subvolumes and overlays have their own device numbers, but the same size and free space.
+        return firstFile.st_dev == secondFile.st_dev
+            || first.f_blocks == second.f_blocks && first.f_bavail == second.f_bavail
     }
 
     /// Keeps the `BackupRecord` up to date.

@@ -91,7 +91,7 @@ package enum BackupKeys {
                     do { return try await read(next) } catch {
                         ToolOutput.note(
                             "trying the archive",
-                            ["error": "\((error as? ToolError)?.message ?? "\(error)")"])
+                            ["error": ToolError(any: error).message])
                     }
                 }
                 point = try archive.point(revision: revision)

@@ -72,10 +72,12 @@ struct BackupSource {
             store = try access.store(at: url)
             let files = try await store.files()
             names = files.compactMap { BackupName($0.name) }
-            let line = try Self.line(of: files, in: url, access)
+            let line = try Self.line(of: files, in: store.url, access)
             let archive = try await LineArchive(line, in: store, download)
             let point = try await Self.point(invocation, in: archive)
             if isShared, point.isLatest {
+                try archive.checkEncryption(
+                    of: point.backups[0].file, at: point.backups[0].name.index)
                 var choice = "this file: \(store.url)/\(point.backups[0].name)"
                 if case .index(let index) = point.goal, !archive.segments.isEmpty {
                     choice = "--index \(index)"
@@ -97,31 +99,30 @@ struct BackupSource {
         throws(ToolError) -> BackupLine
     {
         let invocation = access.invocation
-        guard invocation.text("line").isEmpty, let own = access.record else {
-            return try line(invocation.text("line"), of: files, in: url)
+        let (id, isDrill) = (invocation.text("line"), invocation.isOn("dry-run"))
+        guard id.isEmpty, let own = access.record, invocation.arguments.isEmpty || own.url == url
+        else {
+            if id.isEmpty, isDrill, invocation.arguments.isEmpty,
+                let root = access.member?.dataDirectory,
+                PosixFileSystem().resolved(root) != nil, (try? PosixFileSystem().list(root)) == nil
+            {
+                throw ToolError(
+                    "cannot read the member's backup line in \(root); run as root, or add --line")
+            }
+            return try line(id, of: files, in: url)
         }
-        guard invocation.isOn("dry-run") else {
-            let only = try line("", of: files, in: url)
-            if invocation.arguments.isEmpty { try only.require(cluster: own.cluster, in: url) }
-            return only
+        // The backups of a cluster that has lost its data are no evidence that the data is safe.
+        if isDrill, !DataLossReport.open(in: files).map(\.line).contains(own.line) {
+            return try line(own.line, of: files, in: url)
         }
-        let reported = DataLossReport.open(in: files).map(\.line)
-        guard reported.contains(own.line) else { return try line(own.line, of: files, in: url) }
-        // A cluster that has lost its data would be restored from its former line.
-        let former = BackupLine.all(in: files.compactMap(StoredBackup.init)).filter {
-            $0.newest.name.cluster == own.cluster && !reported.contains($0.id)
-        }
-        ToolOutput.note("this cluster lacks the data of a former backup line", level: "warn")
-        return try line(former.count == 1 ? former[0].id : "", of: files, in: url)
+        let only = try line("", of: files, in: url)
+        try only.require(cluster: own.cluster, in: url)
+        return only
     }
 
     private static func point(_ invocation: ToolInvocation, in archive: LineArchive) async throws
         -> RestorePoint
     {
-        if archive.isClosed {
-            ToolOutput.note(
-                "two clusters have used this line; check whose keys you get", level: "warn")
-        }
         if invocation.isGiven("index") {
             return try archive.point(index: invocation.unsigned("index"))
         }

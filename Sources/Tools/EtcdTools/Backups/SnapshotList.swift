@@ -25,7 +25,7 @@ struct SnapshotList {
             do {
                 self = try await check()
             } catch {
-                ToolOutput.note((error as? ToolError)?.message ?? "\(error)", level: "error")
+                ToolOutput.note(ToolError(any: error).message, level: "error")
                 let kind = (error as? BackupError)?.kind
                 self = kind == .noKey ? .noKey : kind == .unencrypted ? .unencrypted : .damaged
             }
@@ -104,32 +104,48 @@ struct SnapshotList {
         // Segments before the oldest backup are what the retention has yet to delete.
         let periods = archive.periods.drop(while: \.backups.isEmpty)
         for (position, period) in zip(periods.indices, periods) {
-            if let gap = await Self.gap(before: period, after: periods[..<position], in: archive) {
-                report(
-                    "entries are missing from the archive",
-                    ["line": archive.line.id, "entries": gap])
-            }
+            await checkGap(before: period, after: periods[..<position], in: archive)
             await add(period, of: archive)
         }
     }
 
-    /// Returns the entries that are missing before a period. None are missing before the archive
-    /// was turned on, nor after its last segment, because the next one may still be uploaded.
-    private static func gap(
+    /// Reports the entries that are missing before a period. It only warns if the archive may not
+    /// have been on at that time, or if they may still be uploaded.
+    private mutating func checkGap(
         before period: ArchivePeriod, after earlier: ArraySlice<ArchivePeriod>,
         in archive: LineArchive
-    ) async -> String? {
-        guard let previous = earlier.last, let first = period.segments.first else { return nil }
-        if earlier.allSatisfy(\.segments.isEmpty), let backup = period.backups.first {
+    ) async {
+        guard let previous = earlier.last else { return }
+        var isCertain = true
+        if period.segments.isEmpty {
+            if previous.segments.isEmpty || previous.revision == period.revision { return }
+            isCertain = false
+        } else if earlier.allSatisfy(\.segments.isEmpty), !period.backups.isEmpty {
             // A new archive begins at a backup, or with an entry whose predecessor was not known.
-            if period.start == backup.name.index { return nil }
-            if await (try? archive.read(first))?.previous == nil { return nil }
+            if period.start == period.backups[0].name.index { return }
+            isCertain = await (try? archive.read(period.segments[0]))?.previous != nil
         }
-        return "\(previous.end + 1) to \(period.start)"
+        if let backup = previous.backups.last, await Self.hasExpired(backup, in: archive) { return }
+        let fields: KeyValuePairs = [
+            "line": archive.line.id, "entries": "\(previous.end + 1) to \(period.start)",
+            "see": "troubleshooting.md#the-archive-has-a-gap",
+        ]
+        if isCertain { return report("entries are missing from the archive", fields) }
+        ToolOutput.note("entries were not archived, or are missing", fields, level: "warn")
+    }
+
+    /// Returns whether the retention has deleted a backup since the listing, with all older ones.
+    private static func hasExpired(_ backup: StoredBackup, in archive: LineArchive) async -> Bool {
+        let lines = BackupLine.all(in: (try? await archive.store.backups()) ?? [])
+        guard let present = lines.first(where: { $0.id == archive.line.id })?.backups else {
+            return false
+        }
+        return !present.contains(backup) && present[0].name.index >= backup.name.index
     }
 
     private mutating func add(_ period: ArchivePeriod, of archive: LineArchive) async {
         var found: Set<Verdict> = period.backups.isEmpty ? [.damaged] : []
+        var kept = period.backups[...]
         let ends = period.backups.dropFirst().map(\.name.index) + [period.end]
         for (backup, end) in zip(period.backups, ends) {
             let name = backup.name
@@ -139,18 +155,21 @@ struct SnapshotList {
             ]
             if checks {
                 let verdict = await Self.check(backup, upTo: end, in: archive)
+                if !verdict.replay.isFine, await Self.hasExpired(backup, in: archive) {
+                    ToolOutput.note("that backup has expired during the check", ["name": "\(name)"])
+                    kept = kept.drop { $0 != backup }.dropFirst()
+                    if kept.isEmpty { return }
+                    continue
+                }
                 found.formUnion([verdict.backup, verdict.replay])
                 row.append(verdict.backup.rawValue)
             }
             backupRows.append(row)
         }
-        if checks {
-            found.insert(await Verdict { try await Self.check(period.segments, in: archive) })
-            verdicts.formUnion(found)
-        }
+        if checks { verdicts.formUnion(found) }
         guard let last = period.lastSegment else { return }
         let worst = Verdict.allCases.last(where: found.contains) ?? .ok
-        let backup = period.backups.first?.name
+        let backup = kept.first?.name
         // The time in a backup's name is rounded down.
         let start = backup?.time.advanced(bySeconds: 1) ?? period.segments[0].name.start
         let row = [
@@ -195,14 +214,25 @@ struct SnapshotList {
                 level: "warn")
             return .unchanged
         }
-        guard let copy, let start, start < end else { return (verdict, verdict) }
+        guard verdict.isFine else { return (verdict, verdict) }
         let replay = await Verdict {
-            do {
-                _ = try await archive.replay(onto: copy.file.path, after: start, until: .index(end))
-                return .ok
-            } catch let error as BackupError where error.kind == .noKey && !hasKey {
-                return .unchanged
+            let first = backup.name.index
+            guard first < end else { return verdict }
+            if let copy, let start {
+                guard start == first else {
+                    throw BackupError(
+                        "\(store.url)/\(file.name) has later entries than its name says")
+                }
+                do {
+                    _ = try await archive.replay(
+                        onto: copy.file.path, after: start, until: .index(end))
+                } catch let error as BackupError where error.kind == .noKey && !hasKey {
+                    // Encryption was turned on after this backup. The checksums can still be verified.
+                }
             }
+            return try await check(
+                archive.segments.filter { $0.name.last > first && $0.name.first <= end },
+                in: archive)
         }
         return (verdict, replay)
     }

@@ -67,6 +67,10 @@ final class LineArchive {
             + segments.filter(\.name.isEncrypted).map(\.name.last)
         // Somebody may have replaced all encrypted files, so a key counts as evidence, too.
         encryptedFrom = download.identities.isEmpty ? encrypted.min() : 0
+        guard isClosed else { return }
+        ToolOutput.note(
+            "two clusters have used this line; check whose keys you get", ["line": line.id],
+            level: "warn")
     }
 
     /// Throws if a file that ends at `index` is not encrypted, although it should be.
@@ -192,8 +196,10 @@ final class LineArchive {
             do { return (stored.name, try await read(stored)) } catch { failure = error }
         }
         guard let failure else { return nil }
-        guard [.corrupted, .unencrypted].contains(failure.kind) else { throw failure }
-        throw stop("\(failure)", after: index)
+        let error = stop("\(failure)", after: index)
+        if failure.kind == .corrupted { throw error }
+        throw failure.kind == .unencrypted
+            ? BackupError(error.message, kind: .unencrypted) : failure
     }
 
     /// Reads a segment, and begins to download those that follow it.

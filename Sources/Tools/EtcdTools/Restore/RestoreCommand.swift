@@ -219,7 +219,8 @@ struct RestoreCommand {
                 restored: plan.cluster.id)
             for doubt in running.doubts {
                 ToolOutput.note(
-                    "cannot tell whether a member still serves", ["error": doubt], level: "warn")
+                    "cannot tell whether a member still serves", ["error": doubt.error],
+                    level: "warn")
             }
             for peer in running.peers {
                 ToolOutput.note(

@@ -83,10 +83,9 @@ extension LineArchive {
                 }
             }
         }
-        let stillHeld =
-            line.backups.contains { $0.name.index == examined && $0.name.time >= time }
-            || segments.contains { $0.name.last == examined && $0.name.end == time }
-        guard isLaterKnown || stillHeld else { throw unreachable(text) { $0.index <= examined } }
+        if !isLaterKnown, try await !isLast(examined, at: time) {
+            throw unreachable(text) { $0.index <= examined }
+        }
         let point = try point(index: reached)
         guard let doubtful else { return point }
         throw Self.error(
@@ -95,7 +94,20 @@ extension LineArchive {
                 + "their times are not known", lastPoint: "--index \(reached)")
     }
 
-    /// Returns an entry that was applied by `time`, near the last such entry; `nil` if none is known.
+    /// Returns whether the entry at the end of a period is known to be the last one up to `time`.
+    private func isLast(_ index: UInt64, at time: WallTime) async throws -> Bool {
+        if line.backups.contains(where: { $0.name.index == index && $0.name.time >= time }) {
+            return true
+        }
+        guard let stored = segments.last(where: { $0.name.last == index && $0.name.end == time }),
+            let last = try await read(stored).entries.last
+        else { return false }
+        // A member that catches up gives many entries one time, and the next ones may be lost. The
+        // entry with which it ends its startup changes nothing.
+        return !last.isLate || EffectHash.isEmpty(last.hash, revision: last.revision)
+    }
+
+    /// Returns an entry that was applied by `time`, near the last such one; `nil` if unknown.
     private func index(reachedBy time: WallTime) async throws -> UInt64? {
         let earlier = segments.prefix { $0.name.end <= time }
         let later = segments[earlier.endIndex...]
@@ -161,7 +173,7 @@ extension LineArchive {
             ? "the store has no archive, so it has only the states of its backups"
             : periods.first { $0.start > period.end }.map {
                 "the entries \(period.end + 1) to \($0.start) are missing from the archive"
-            } ?? "the archive ends before it; the cluster was idle, or has not uploaded the rest"
+            } ?? "the archive ends before it; later writes may not have been uploaded"
         func describe(_ backup: BackupName) -> String {
             "the backup \(store.url)/\(backup) (revision \(backup.revision) at "
                 + "\(CivilDate(backup.time).text()))"

@@ -26,8 +26,8 @@ struct RunningPeers {
     private static let timeout = TimeAmount.seconds(3)
 
     private(set) var peers: [Peer] = []
-    /// The errors that leave open whether a peer runs.
-    private(set) var doubts: [String] = []
+    /// The errors that leave open whether a peer serves, and whether it accepts connections.
+    private(set) var doubts: [(error: String, listens: Bool)] = []
 
     /// Asks all `urls` at once, except the member's `own`.
     ///
@@ -48,10 +48,21 @@ struct RunningPeers {
                 if !isAwaited || peer.cluster != restored ?? peer.cluster { peers.append(peer) }
             } catch {
                 if (error as? HTTPClientError)?.isRefusal != true {
-                    doubts.append("\(url): \(error)")
+                    doubts.append(("\(url): \(error)", await Self.listens(at: url)))
                 }
             }
         }
+    }
+
+    /// Tells a lost machine from a peer that is slow, or that rejects this member's certificate.
+    private static func listens(at url: String) async -> Bool {
+        guard let url = try? ConfigURL.list(url).first else {
+            return false
+        }
+        let channel = try? await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            .connectTimeout(timeout).connect(host: url.host, port: Int(url.port)).get()
+        channel?.close(promise: nil)
+        return channel != nil
     }
 
     /// Returns `nil` if the process at `url` does not run as a member.
@@ -79,22 +90,33 @@ struct RunningPeers {
     /// The highest revision that a peer has reported.
     var revision: Int64? { peers.compactMap { $0.status?.header?.revision }.max() }
 
-    /// Throws if a peer has a leader, or, for etcd, if a quorum of its cluster has responded.
+    /// Throws if a peer has a leader, if a quorum of its cluster has responded, or if a peer that
+    /// runs cannot be asked.
     func requireNoQuorum() throws(ToolError) {
         let serving = peers.filter { peer in
-            if let status = peer.status { return status.leader != 0 }
+            if let status = peer.status, status.leader != 0 { return true }
             let voters = peer.members.filter { !$0.isLearner }
             let running = peers.filter { $0.cluster == peer.cluster }.map(\.url)
             return 2 * voters.count { $0.peerURLs.contains(where: running.contains) } > voters.count
         }
-        if serving.isEmpty { return }
-        let urls = serving.map(\.url).joined(separator: ", ")
-        let state = revision.map { ", at revision \($0)" } ?? ""
+        let finding: String
+        if !serving.isEmpty {
+            let urls = serving.map(\.url).joined(separator: ", ")
+            finding =
+                "the cluster still serves at \(urls)"
+                + (revision.map { ", at revision \($0)" } ?? "")
+        } else if let doubt = doubts.first(where: \.listens) {
+            finding = "cannot tell whether the cluster still serves: \(doubt.error)"
+        } else {
+            return
+        }
         throw ToolError(
-            "the cluster still serves at \(urls)\(state). Nothing was changed.\n"
-                + "If only this member has failed, replace it, which loses nothing; see "
-                + "members.md#replace-a-member.\n"
-                + "A restore discards all writes that the backup store lacks. To go back on purpose, "
-                + "stop the members on all machines first, or add --discard-newer.")
+            """
+            \(finding). Nothing was changed.
+            If only this member has failed, replace it, which loses nothing; see \
+            members.md#replace-a-member.
+            A restore discards all writes that the backup store lacks. To go back on purpose, \
+            stop the members on all machines first, or add --discard-newer.
+            """)
     }
 }

@@ -95,7 +95,7 @@ struct SnapshotRestore {
             return plan
         } catch {
             target.rollBack()
-            throw Self.toolError(error)
+            throw ToolError(any: error)
         }
     }
 
@@ -108,7 +108,7 @@ struct SnapshotRestore {
             plan.content = try BackupContent(of: copy.file.path)
             return plan
         } catch {
-            throw Self.toolError(error)
+            throw ToolError(any: error)
         }
     }
 
@@ -134,12 +134,8 @@ struct SnapshotRestore {
             return plan
         } catch {
             try? files.remove(part)
-            throw Self.toolError(error)
+            throw ToolError(any: error)
         }
-    }
-
-    private static func toolError(_ error: any Error) -> ToolError {
-        (error as? FileError).map(ToolError.init) ?? error as? ToolError ?? ToolError("\(error)")
     }
 
     /// Writes the database of the backup to `path`, verifies it, and plans the new cluster.
