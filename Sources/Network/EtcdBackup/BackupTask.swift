@@ -122,7 +122,13 @@ package struct BackupTask {
         case .readLineage: return .lineage(try await member.lineage())
         case .openDatabase:
             let spare = await store.spareBytes()
-            let opened = try await member.open()
+            let opened: BackupImage
+            do {
+                opened = try await member.open()
+            } catch  where spare ?? 0 < 0 {
+                // Opening commits the database, which may need the space of old backups.
+                throw BackupError("\(error), and its disk is short of space", kind: .full)
+            }
             pin = Pin(opened, at: clock.now().wall)
             return .opened(
                 size: try BackupEncoder(opened, recipients: recipients).size,

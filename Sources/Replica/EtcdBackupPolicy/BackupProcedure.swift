@@ -164,7 +164,8 @@ package struct BackupProcedure: Procedure {
             return save(draft)
         case (.saving(let draft), .saved(let file)):
             return finish(draft, as: file)
-        case (.saving(let draft), .failed(let failure)) where failure.kind == .full:
+        case (.saving(let draft), .failed(let failure)) where failure.kind == .full,
+            (.opening(let draft), .failed(let failure)) where failure.kind == .full:
             return request(.reclaimSpace, .reclaiming(draft, failure))
         case (.reclaiming(let draft, let failure), .free(let bytes)):
             return findRoom(for: draft, after: failure, free: bytes)
@@ -423,15 +424,17 @@ package struct BackupProcedure: Procedure {
         // A quota can leave less than the file system reports.
         let missing = free.flatMap { $0 < draft.size ? draft.size - $0 : nil }
         let mayFit = draft.noRoom == nil && free != nil && missing == nil
+        // Each attempt gives the member its own space back, even if the backup will still not fit.
+        let isMemberShort = draft.noRoom == nil && free ?? 0 < 0
         var draft = draft
         draft.noRoom = error
         if mayFit { return save(draft) }
-        guard settings.retention != .all, earlyRemovals < Self.earlyRemovalsMax else {
+        guard settings.retention != .all, earlyRemovals < Self.earlyRemovalsMax || isMemberShort
+        else {
             return giveUp(draft)
         }
         var required = missing ?? draft.size / 2
-        // The member gets its own space back, even if the new backup will still not fit.
-        if let free, free < 0 { required = min(required, Limits.walSegmentBytes) }
+        if isMemberShort { required = min(required, Limits.walSegmentBytes) }
         return makeRoom(
             Shortage(
                 draft: draft, wanted: missing ?? draft.size, required: required,

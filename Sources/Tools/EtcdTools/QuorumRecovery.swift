@@ -63,7 +63,8 @@ struct QuorumRecovery {
         guard period.end > end || differs else { return [] }
         let loss =
             "the backup store has entries that this member lacks: up to index \(period.end) and "
-            + "revision \(period.revision), while the WAL ends at index \(end)"
+            + "revision \(period.revision), while the WAL "
+            + (differs ? "has another entry there" : "ends at index \(end)")
         if discardsNewer { return ["\(loss); the recovered cluster discards them"] }
         throw ToolError(
             "\(loss). Nothing was changed.\nTo keep those writes, recover a member that has them, "

@@ -99,7 +99,9 @@ def test_restore_beside_a_quorum(closing, url):  # noqa: F811
     down.kill()
     put(others[0], 4, "later")
     before = set(Path(down.data_dir).rglob("*"))
-    for words in (["--move-aside"], [], ["--move-aside", "--initial-cluster", f"{down.name}={down.peer}"]):
+    for words in (["--move-aside"], [], ["--move-aside", "--initial-cluster", f"{down.name}={down.peer}"],
+                  [f"{url}/{name}", "--move-aside", "--name", down.name, "--data-dir", down.data_dir,
+                   "--initial-cluster", down.initial_cluster, "--initial-advertise-peer-urls", down.peer]):
         refused = restore(down, *words)
         assert refused.returncode == 1 and "members.md#replace-a-member" in refused.stderr, refused
     for member in others:
@@ -220,6 +222,9 @@ def test_plaintext_in_an_encrypted_store(start, url, tmp_path):  # noqa: F811
     member.terminate()
     for flags in ([], [key]):
         assert ".db is not encrypted" in rejection(url, tmp_path, *flags)
+    for path in tmp_path.glob("backups/**/*.age"):
+        path.unlink()
+    assert ".db is not encrypted" in restore(member, "--move-aside").stderr
 
 
 def test_learner_says_why_it_makes_no_backup(start, closing, url):  # noqa: F811

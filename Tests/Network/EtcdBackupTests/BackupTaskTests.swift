@@ -53,6 +53,7 @@ private final class LoneLineage: Sendable {
         _ metrics: BackupMetrics, retention: BackupRetention = .all,
         member: UInt64 = 1, wrongClock: WrongClock? = nil, secondsPerPart: UInt64 = 0,
         logger: Logger = RecordedLog().logger, keys: [Int] = [],
+        limits: StoreLimits = StoreLimits(),
         slot: @escaping @Sendable () -> (position: Int, voters: Int)? = { (0, 1) }
     ) throws -> BackupTask {
         let clock = clock
@@ -60,7 +61,7 @@ private final class LoneLineage: Sendable {
             BackupSettings(
                 location: .directory(place.path), intervalSeconds: 3_600, retention: retention,
                 s3: S3Settings(), recipients: try TestKeys.recipients(keys)),
-            store: store,
+            store: BackupDirectory(place.path, limits: limits),
             member: BackupTask.Member(slot: slot) {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
                 return BackupLineage(
@@ -93,6 +94,51 @@ private final class LoneLineage: Sendable {
         }
         await #expect(throws: BackupError.self) { try await write.value }
         #expect(try PosixFileSystem().list(place.path) == [])
+    }
+
+    @Test("A member that is short of space keeps old backups whose deletion would not help")
+    func hopelessShortage() async throws {
+        let reserve = Locked(0)
+        var limits = StoreLimits()
+        limits.reservedBytes = { _ in reserve.withLock { $0 } }
+        let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
+        var tasks = [try task(metrics, retention: .newest(100), limits: limits)]
+        await pass(hours: 6, &tasks)
+        let before = try await store.backups()
+        reserve.withLock { $0 = 1 << 60 }
+        await pass(hours: 3, &tasks)
+        #expect(try await store.backups() == before && before.count > 2)
+    }
+
+    @Test("A growing database gets space from old backups in every attempt, even on a full disk")
+    func growingDatabase() async throws {
+        let size = 100 << 20
+        let lineage = BackupLineage(cluster: 1, member: 1, index: 9, revision: 9, branch: 2)
+        var backups = (0..<8).compactMap {
+            StoredBackup(
+                StoredFile(name: "etcd-2020010\($0 + 1)T000000Z-1-3-1-\($0)-1.db", size: size))
+        }
+        let newest = Array(backups.suffix(2))
+        var procedure = BackupProcedure(
+            BackupProcedure.Settings(
+                url: "", intervalNanoseconds: Self.hour, retention: .newest(9)),
+            metrics: BackupMetrics(intervalNanoseconds: Self.hour), random: RandomSource(seed: 1),
+            clock: clock, logger: .silent, slot: { (0, 1) }, suspects: { [] })
+        for _ in 0..<12 {
+            _ = try await procedure.wake(by: clock) { query in
+                switch query {
+                case .list: return .backups(backups)
+                case .readLineage: return .lineage(lineage)
+                case .openDatabase, .save: return .failed(BackupError("no space", kind: .full))
+                case .reclaimSpace: return .free(bytes: -size)
+                case .remove(let file): backups.removeAll { $0.file == file }
+                default: break
+                }
+                return .done
+            }
+            clock.advance(milliseconds: 3_600_000)
+        }
+        #expect(backups == newest)
     }
 
     @Test("A directory that hangs is an error")

@@ -87,7 +87,7 @@ extension ProgramCommand {
         # Write the archived state at revision 4711 to a snapshot file
         etcd-swift snapshot restore s3://backups/etcd --revision 4711 --output before.db
 
-        # Restore the state at 07:00 UTC, or without an archive the last backup before it
+        # Restore the state at 07:00 UTC, from the archive
         etcd-swift snapshot restore s3://backups/etcd --at 2026-12-22T07:00Z \\
           --data-dir /var/lib/etcd-swift
         """,

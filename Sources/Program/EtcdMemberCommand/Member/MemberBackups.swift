@@ -186,15 +186,29 @@ struct MemberBackups: Sendable {
         return replica.backupLineage
     }
 
+    /// Throws if a slow backup, during which no page is reused, lets the database fill its disk.
+    private func checkGrowth(from size: Int) throws(BackupError) {
+        let growth = replica.v3.backend.sizeBytes - size
+        guard growth > Limits.walSegmentBytes,
+            let free = PosixFileSystem().availableBytes(at: directory.snapshots),
+            free < reservedBytes(at: directory.snapshots)
+        else { return }
+        throw BackupError(
+            "the store is too slow: the database has grown by \(SizeText.text(growth)) during the "
+                + "backup, and its disk has only \(SizeText.text(free)) left")
+    }
+
     private func openBackup() async throws -> BackupImage {
         guard let (database, index, revision) = await queries.database() else {
             throw BackupError("the member cannot read its database at the moment")
         }
+        let size = replica.v3.backend.sizeBytes
         return BackupImage(
             size: database.imageBytes, position: (index, revision),
             read: { offset, count in
                 try await NIOThreadPool.singleton.runIfActive {
-                    try [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+                    try checkGrowth(from: size)
+                    return try [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
                         while filled < count {
                             let rest = UnsafeMutableRawBufferPointer(
                                 rebasing: UnsafeMutableRawBufferPointer(buffer)[filled..<count])

@@ -11,6 +11,8 @@ import RuntimePosix
 /// The keys with which a command reads backups, and the checks that its operator has turned off.
 struct BackupDownload {
     var identities: [AgeKey] = []
+    /// The URL of the store to which this machine's member writes encrypted files.
+    var encryptedStore: String?
     var allowsUnencrypted = false
     var skipsChecksums = false
 
@@ -59,8 +61,12 @@ struct BackupDownload {
 
 extension BackupDownload {
     /// Reads `ProgramCommand.keyOptions`. The files of `--identity-file` may be pipes.
-    init(_ invocation: ToolInvocation) throws(ToolError) {
+    init(_ access: StoreAccess) throws(ToolError) {
+        let invocation = access.invocation
         self.init(allowsUnencrypted: invocation.isOn("allow-unencrypted"))
+        if let own = access.member?.config.backup, !own.recipients.isEmpty {
+            encryptedStore = "\(own.location)"
+        }
         for path in invocation.list("identity-file") where invocation.isGiven("identity-file") {
             do {
                 // A pipe of another user, as in a container, cannot be opened again.

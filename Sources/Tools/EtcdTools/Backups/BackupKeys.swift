@@ -38,7 +38,8 @@ package enum BackupKeys {
         }
         let copy = try TemporaryFile()
         defer { copy.close() }
-        try await BackupDownload(invocation).fetch(file, from: store, to: copy.file.path)
+        try await BackupDownload(StoreAccess(invocation)).fetch(
+            file, from: store, to: copy.file.path)
         return try content(of: copy.file.path, name: source, query.range)
     }
 
@@ -70,11 +71,12 @@ package enum BackupKeys {
     private static func readStore(
         _ query: BackupReader.Query, _ invocation: ToolInvocation
     ) async throws -> BackupReader.Content {
-        let store = try StoreAccess(invocation).store(at: query.source)
+        let access = try StoreAccess(invocation)
+        let store = try access.store(at: query.source)
         let id = invocation.text("line")
         let line = try BackupSource.line(id, of: await store.files(), in: query.source)
         if id.isEmpty { try line.require(cluster: query.cluster, in: query.source) }
-        let archive = try await LineArchive(line, in: store, BackupDownload(invocation))
+        let archive = try await LineArchive(line, in: store, BackupDownload(access))
         let copy = try TemporaryFile()
         defer { copy.close() }
         func read(_ backup: StoredBackup) async throws -> BackupReader.Content {

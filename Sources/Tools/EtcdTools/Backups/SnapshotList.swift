@@ -50,7 +50,7 @@ struct SnapshotList {
         checks = invocation.isOn("check")
         let access = try StoreAccess(invocation)
         let store = try access.store()
-        let download = try BackupDownload(invocation)
+        let download = try BackupDownload(access)
         let lines: [BackupLine]
         do throws(BackupError) {
             lines = try await ProgressLine.duringRequest("listing \(store.url)") {
@@ -227,7 +227,7 @@ struct SnapshotList {
                     _ = try await archive.replay(
                         onto: copy.file.path, after: start, until: .index(end))
                 } catch let error as BackupError where error.kind == .noKey && !hasKey {
-                    // Encryption was turned on after this backup. The checksums can still be verified.
+                    // Encryption was turned on later. The checksums can still be verified.
                 }
             }
             return try await check(

@@ -65,8 +65,9 @@ final class LineArchive {
         let encrypted =
             line.backups.filter(\.name.isEncrypted).map(\.name.index)
             + segments.filter(\.name.isEncrypted).map(\.name.last)
-        // Somebody may have replaced all encrypted files, so a key counts as evidence, too.
-        encryptedFrom = download.identities.isEmpty ? encrypted.min() : 0
+        // Somebody may have replaced all encrypted files, so a key or the settings count, too.
+        let first = encrypted.min() ?? (download.encryptedStore == store.url ? 0 : nil)
+        encryptedFrom = download.identities.isEmpty ? first : 0
         guard isClosed else { return }
         ToolOutput.note(
             "two clusters have used this line; check whose keys you get", ["line": line.id],
@@ -78,7 +79,7 @@ final class LineArchive {
         guard let encryptedFrom, index >= encryptedFrom, !download.allowsUnencrypted,
             !file.name.hasSuffix(BackupName.encryptedSuffix)
         else { return }
-        let sign = download.identities.isEmpty ? "earlier files are" : "you gave --identity-file"
+        let sign = download.identities.isEmpty ? "the cluster encrypts" : "you gave --identity-file"
         throw BackupError(
             "\(store.url)/\(file.name) is not encrypted, although \(sign). Somebody else may have "
                 + "put it there. If a member lacked --backup-recipients at that time, add "

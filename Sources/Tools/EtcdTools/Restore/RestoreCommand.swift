@@ -161,7 +161,7 @@ struct RestoreCommand {
             throw problem
         }
         let target = try target()
-        var download = try BackupDownload(invocation)
+        var download = try BackupDownload(access)
         download.skipsChecksums = invocation.isOn("skip-checksums")
         let members = try members()
         let backup =
@@ -175,31 +175,38 @@ struct RestoreCommand {
             source: backup.map { "\($0.store.url)/\($0.file.name)" } ?? source, backup: backup,
             members: members, skipsDigest: invocation.isOn("skip-hash-check"),
             givenBump: isGiven ? bump : nil, download: download)
-        switch (mode, members) {
-        case (.snapshotFile(let path), _):
+        switch mode {
+        case .snapshotFile(let path):
             let lines =
                 describe(restore, try await restore.export(to: path)) + ["saved:    \(path)"]
             ToolOutput.write(lines.map { $0 + "\n" }.joined())
         case _ where invocation.isOn("dry-run"):
             report(restore, try await restore.rehearse(), target)
-        case (.member(let member), .configured(let cluster)):
-            try await run(restore, into: target, as: cluster, tls: member.config.peerTLS)
-        case (.flags, .given):
+        case .flags where !invocation.isOn("move-aside"):
             let plan = try await restore.run(into: target)
-            if !target.asides.isEmpty || plan.origin?.last != nil { report(restore, plan, target) }
-        default: preconditionFailure("the mode decides where the members come from")
+            if plan.origin?.last != nil { report(restore, plan, target) }
+        case .flags, .member:
+            try await replaceMember(by: restore, in: target)
         }
         return 0
     }
 
-    /// Restores this machine's member, unless its cluster still serves. The peers are asked before
+    /// Restores a member in its place, unless its cluster still serves. The peers are asked before
     /// the download, and again after it, because the backup may name further ones.
-    private func run(
-        _ restore: SnapshotRestore, into target: RestoreTarget, as cluster: ConfiguredCluster,
-        tls: TLSSettings
-    ) async throws(ToolError) {
-        let own = ((try? ConfigURL.list(cluster.peerURLs)) ?? []).map(\.text)
-        let listed = [cluster.givenList, cluster.configuredList].flatMap {
+    private func replaceMember(by restore: SnapshotRestore, in target: RestoreTarget)
+        async throws(ToolError)
+    {
+        let (own, lists): ([String], [String?]) =
+            switch restore.members {
+            case .given(let cluster): (cluster.local.peerURLs, [cluster.list])
+            case .configured(let cluster):
+                (
+                    ((try? ConfigURL.list(cluster.peerURLs)) ?? []).map(\.text),
+                    [cluster.givenList, cluster.configuredList]
+                )
+            }
+        let tls = access.member?.config.peerTLS
+        let listed = lists.flatMap {
             (try? $0.map(ServerConfig.ClusterEntry.list)) ?? []
         }.map(\.url.text)
         func ask(_ urls: [String], restored: String?) async throws(ToolError) -> RunningPeers {

@@ -164,16 +164,15 @@ extension LineArchive {
         guard let backup = line.backups.last(where: { precedes($0.name) })?.name,
             let period = periods.first(where: { $0.contains(backup.index) })
         else {
-            return ToolError(
-                "cannot restore \(wanted): the oldest backup in \(store.url) is \(line.backups[0].name)"
-            )
+            let oldest = "the oldest backup in \(store.url) is \(line.backups[0].name)"
+            return ToolError("cannot restore \(wanted): \(oldest)")
         }
         let reason =
             segments.isEmpty
             ? "the store has no archive, so it has only the states of its backups"
             : periods.first { $0.start > period.end }.map {
                 "the entries \(period.end + 1) to \($0.start) are missing from the archive"
-            } ?? "the archive ends before it; later writes may not have been uploaded"
+            } ?? "the archive ends before it, and may lack the last writes"
         func describe(_ backup: BackupName) -> String {
             "the backup \(store.url)/\(backup) (revision \(backup.revision) at "
                 + "\(CivilDate(backup.time).text()))"

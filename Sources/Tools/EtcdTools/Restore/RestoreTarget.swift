@@ -21,7 +21,7 @@ final class RestoreTarget {
     let directory: DataDirectory
     /// The directories to which existing data was moved.
     private(set) var asides: [String] = []
-    private let policy: Policy
+    let policy: Policy
     private let owner: Ownership?
     private let files = PosixFileSystem()
     private var lock: DirectoryLock?

@@ -33,8 +33,8 @@ struct RunningPeers {
     ///
     /// - Parameter restored: the ID of the restored cluster; `nil` while it is not known. Its
     ///   members are omitted while they still wait for this one.
-    init(at urls: [String], own: [String], restored: String?, tls: TLSSettings) async {
-        var options = TLSOptions(tls)
+    init(at urls: [String], own: [String], restored: String?, tls: TLSSettings?) async {
+        var options = tls.map { TLSOptions($0) } ?? TLSOptions()
         options.dials = true
         let requests = Set(urls).subtracting(own).sorted().map { url in
             (url, Task { [options] in try await Self.ask(url, options) })

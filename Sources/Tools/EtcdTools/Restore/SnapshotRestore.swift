@@ -74,7 +74,9 @@ struct SnapshotRestore {
             try target.prepare()
             ToolOutput.note("restoring snapshot", fields)
             var plan = try await load(into: target.download)
-            if case .configured = members { plan.content = try? BackupContent(of: target.download) }
+            if target.policy != .needsEmptyDirectory {
+                plan.content = try? BackupContent(of: target.download)
+            }
             try await approve(plan)
             try disarmAlarms(in: target.download)
             if plan.bump > 0 {
