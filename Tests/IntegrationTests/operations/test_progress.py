@@ -94,9 +94,11 @@ def stopped(member):
 
 
 @pytest.fixture(scope="module")
-def member():
+def member(tmp_path_factory):
     """Has 64 MB of keys, and writes all of them to its database."""
-    made = harness.single()
+    store = tmp_path_factory.mktemp("store")
+    made = harness.single(flags=["--backup-url", store.as_uri(), "--backup-interval", "87600h"])
+    made.backup_name = harness.eventually(lambda: next(store.glob("*.db"), None), 30, "a backup").name
     with Client(made.client) as client:
         for number in range(64):
             client.put(f"key{number:02}", os.urandom(500_000).hex())
@@ -115,10 +117,10 @@ def files(member, tmp_path_factory):
     return place
 
 
-def test_files(files):
+def test_files(files, member):
     data, backup = files / "data", files / "backup.db"
     database = data / "member/snap/db"
-    shutil.copy(backup, files / "etcd-20261222T070000Z-1-1-1-65-65.db")
+    shutil.copy(backup, files / member.backup_name)
     commands = [
         (f"checking .*: {AMOUNT}", 30, "check", "--data-dir", data),
         (f"checking .*: {AMOUNT}", 30, "snapshot", "status", database),

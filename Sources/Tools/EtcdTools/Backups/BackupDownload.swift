@@ -10,6 +10,8 @@ import RuntimePosix
 
 /// The keys with which a command reads backups, and the checks that its operator has turned off.
 struct BackupDownload {
+    /// What the progress line calls a download.
+    var activity = "reading"
     var identities: [AgeKey] = []
     /// The URL of the store to which this machine's member writes encrypted files.
     var encryptedStore: String?
@@ -21,7 +23,7 @@ struct BackupDownload {
     func fetch(_ file: StoredFile, from store: any BackupStore, to path: String) async throws {
         let output = try PosixFileSystem().open(path, .replace, permissions: 0o600)
         defer { output.close() }
-        let progress = ProgressLine("reading \(file.name)")
+        let progress = ProgressLine("\(activity) \(file.name)")
         defer { progress.finish() }
         let digest = try await store.readDatabase(file, identities: identities) { offset, bytes in
             try output.write(bytes, at: offset)
@@ -61,9 +63,9 @@ struct BackupDownload {
 
 extension BackupDownload {
     /// Reads `ProgramCommand.keyOptions`. The files of `--identity-file` may be pipes.
-    init(_ access: StoreAccess) throws(ToolError) {
+    init(_ access: StoreAccess, activity: String = "reading") throws(ToolError) {
         let invocation = access.invocation
-        self.init(allowsUnencrypted: invocation.isOn("allow-unencrypted"))
+        self.init(activity: activity, allowsUnencrypted: invocation.isOn("allow-unencrypted"))
         if let own = access.member?.config.backup, !own.recipients.isEmpty {
             encryptedStore = "\(own.location)"
         }

@@ -50,7 +50,7 @@ struct SnapshotList {
         checks = invocation.isOn("check")
         let access = try StoreAccess(invocation)
         let store = try access.store()
-        let download = try BackupDownload(access)
+        let download = try BackupDownload(access, activity: "checking")
         let lines: [BackupLine]
         do throws(BackupError) {
             lines = try await ProgressLine.duringRequest("listing \(store.url)") {

@@ -161,7 +161,7 @@ struct RestoreCommand {
             throw problem
         }
         let target = try target()
-        var download = try BackupDownload(access)
+        var download = try BackupDownload(access, activity: "restoring")
         download.skipsChecksums = invocation.isOn("skip-checksums")
         let members = try members()
         let backup =

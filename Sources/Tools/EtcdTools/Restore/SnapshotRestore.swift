@@ -166,9 +166,10 @@ struct SnapshotRestore {
         let backend = try Backend.open(
             path: path, in: files, buckets: V3State.buckets, settings: Backend.Settings())
         defer { backend.close() }
-        // Other members may be restored by etcd's tool, which keeps alarms. NOSPACE need not risk
-        // that difference, because the members end it through Raft.
-        let kinds: [AlarmType] = members.needsExplicitChoices ? [.corrupt] : [.corrupt, .nospace]
+        var kinds: [AlarmType] = [.corrupt, .nospace]
+        // etcd's form of the command keeps NOSPACE, as etcd's tool does on other members. The
+        // members end that alarm through Raft.
+        if case .given = members, backup == nil { kinds = [.corrupt] }
         for alarm in Alarms.remove(kinds, from: backend) {
             let doubt =
                 alarm.alarm == .corrupt ? "; if that member made the backup, keys may be wrong" : ""
