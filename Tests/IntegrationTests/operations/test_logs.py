@@ -41,6 +41,25 @@ def test_json_form(start):
     assert all(set(line) <= {"level", "ts", "logger", "caller", "msg"} for line in raft)
 
 
+def test_lines_that_tools_wait_for(closing):
+    """The texts of Protocol/operations.md 2.2 appear once in each startup, and not without a quorum."""
+    first, second = closing(harness.Cluster(2)).start().members
+    texts = ["ready to serve client requests", '"status":"SERVING"', "serving client traffic", "published",
+             "enabled capabilities for version",
+             f"serving insecure client requests on {first.client.removeprefix('http://')}"]
+
+    def assert_counts(count, after):
+        harness.eventually(lambda: after in first.current_log(), 30, after)
+        assert {text: first.current_log().count(text) for text in texts} == dict.fromkeys(texts, count)
+    assert_counts(1, after="member has started")
+    first.kill()
+    second.kill()
+    first.start()
+    assert_counts(0, after="is starting a new election")
+    second.start()
+    assert_counts(1, after="member has started")
+
+
 def test_defragmentation_at_start(start):
     """Only if it frees as much as --bootstrap-defrag-threshold-megabytes."""
     member = start(flags=["--bootstrap-defrag-threshold-megabytes", "1000"])

@@ -60,6 +60,8 @@ package final class HealthService: Sendable {
         /// Why clients should not use this member.
         var faults: [Cause: String] = [:]
         var isServing: Bool { faults.isEmpty }
+        /// Whether the client ports are open. Tools connect as soon as the log says SERVING.
+        var acceptsClients = false
         var nextWatcher = 0
         var watchers: [Int: NIOLoopBound<ServerCall<HealthCheckResponse>>] = [:]
     }
@@ -92,24 +94,38 @@ package final class HealthService: Sendable {
         } while (try? await Task.sleep(for: .milliseconds(Self.checkMilliseconds))) != nil
     }
 
+    /// Logs the first status. Call it when the client ports are open.
+    package func announce(_ logger: Logger) {
+        let fault = state.withLock { state in
+            state.acceptsClients = true
+            return state.faults.values.first
+        }
+        logStatus(fault: fault, logger)
+    }
+
     /// Sets or removes a fault. Logs a change of the status, and notifies watchers of it.
     func set(_ fault: String?, for cause: Cause, _ logger: Logger) {
-        let (wasServing, isServing, watchers) = state.withLock { state in
+        let (wasServing, isServing, acceptsClients, watchers) = state.withLock { state in
             let wasServing = state.isServing
             state.faults[cause] = fault
-            return (wasServing, state.isServing, Array(state.watchers.values))
+            return (wasServing, state.isServing, state.acceptsClients, Array(state.watchers.values))
         }
         if isServing == wasServing { return }
-        var metadata: Logger.Metadata = [
-            "service": "", "status": isServing ? "SERVING" : "NOT_SERVING",
-        ]
-        metadata["reason"] = fault.map { .string($0) }
-        logger.log(
-            level: isServing ? .info : .warning, "grpc service status changed", metadata: metadata)
+        if acceptsClients { logStatus(fault: fault, logger) }
         let response = HealthCheckResponse(status: isServing ? .serving : .notServing)
         for watcher in watchers {
             watcher.eventLoop.execute { watcher.value.send(response) }
         }
+    }
+
+    private func logStatus(fault: String?, _ logger: Logger) {
+        var metadata: Logger.Metadata = [
+            "service": "", "status": fault == nil ? "SERVING" : "NOT_SERVING",
+        ]
+        metadata["reason"] = fault.map { .string($0) }
+        logger.log(
+            level: fault == nil ? .info : .warning, "grpc service status changed",
+            metadata: metadata)
     }
 
     private var status: HealthCheckResponse.ServingStatus {

@@ -75,6 +75,9 @@ final class MemberListeners: Sendable {
     }
 
     /// Logs the client addresses and whether they are secure.
+    ///
+    /// Each address also appears in the words of etcd 3.4, for which older tools wait
+    /// (Protocol/operations.md 2.2).
     func logClients(_ logger: Logger) {
         guard let clients else { return }
         for (listener, tls) in zip(clients.all, clients.tls) {
@@ -85,9 +88,11 @@ final class MemberListeners: Sendable {
                 logger.info(
                     "serving client traffic insecurely; this is strongly discouraged!",
                     metadata: metadata)
+                logger.info("serving insecure client requests on \(listener.localAddress)")
             }
             if tls != nil {
                 logger.info("serving client traffic securely", metadata: metadata)
+                logger.info("serving client requests on \(listener.localAddress)")
             }
         }
     }

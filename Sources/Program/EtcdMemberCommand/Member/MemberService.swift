@@ -223,6 +223,7 @@ final class MemberService: Sendable {
                 "cluster-id": "\(String(parts.replica.members.clusterID, radix: 16))",
             ])
         logger.info("ready to serve client requests")
+        parts.health.announce(logger)
         listeners.logClients(logger)
         if systemd.isPresent { logger.info("notifying init daemon") }
         systemd.ready(
@@ -231,12 +232,17 @@ final class MemberService: Sendable {
         if systemd.isPresent { logger.info("successfully notified init daemon") }
     }
 
-    /// Logs the last line of the startup, once the member serves and the cluster has a version.
+    /// Logs the last lines of the startup, once the member serves and the cluster has a version.
     private func logEndOfStart() async {
         var wasReady = false
         while (try? await Task.sleep(for: .milliseconds(200))) != nil {
             // Wait one more interval, so that the lines about the storage version come first.
-            if wasReady { return StartLog.finished(config, logger: logger) }
+            if wasReady, let release = parts.replica.members.clusterRelease {
+                logger.info(
+                    "enabled capabilities for version",
+                    metadata: ["cluster-version": "\(release.majorMinor)"])
+                return StartLog.finished(config, logger: logger)
+            }
             wasReady = listeners.acceptsClients && parts.replica.members.clusterVersion != nil
         }
     }
