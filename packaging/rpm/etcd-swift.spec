@@ -32,6 +32,7 @@ install -D -m 755 %{_sourcedir}/etcd-swift %{buildroot}/usr/bin/etcd-swift
 install -d %{buildroot}/usr/lib/etcd-swift
 ln -s ../../bin/etcd-swift %{buildroot}/usr/lib/etcd-swift/etcdutl
 install -m 755 %{_sourcedir}/harden %{buildroot}/usr/lib/etcd-swift/harden
+install -m 755 %{_sourcedir}/migrate %{buildroot}/usr/lib/etcd-swift/migrate
 install -d %{buildroot}/usr/lib/systemd/system/etcd-swift.service.d
 install -D -m 644 %{_sourcedir}/etcd-swift.conf %{buildroot}/etc/etcd-swift/etcd-swift.conf
 install -D -m 644 %{_sourcedir}/etcd-swift.service %{buildroot}/usr/lib/systemd/system/etcd-swift.service

@@ -55,7 +55,7 @@ def test_every_block_is_known():
 
 
 def test_blocks_that_run_elsewhere():
-    """test_runbooks.py runs the runbooks of the manual, and CI runs the command that runs this test."""
+    """test_migrate_script.py runs these runbooks, and CI runs the command that runs this test."""
     for name in RUNBOOKS:
         assert COMMANDS[name] == re.sub(r"\A#.*\n", "", documents.NAMED[name].commands)
     assert (harness.ROOT / ".ci/run").read_text().endswith(f" exec {COMMANDS['test']}")

@@ -160,65 +160,6 @@ def test_one_machine(alone):
     alone.assert_recovered_alone({"message": "Hello world"})
 
 
-# Settings and unit of the package etcd of CentOS 7, whose program has the version that Debian 11 has.
-CENTOS_SETTINGS = """#[Member]
-ETCD_DATA_DIR="/var/lib/etcd/default.etcd"
-ETCD_LISTEN_CLIENT_URLS="http://localhost:2379"
-ETCD_NAME="default"
-#[Clustering]
-ETCD_ADVERTISE_CLIENT_URLS="http://localhost:2379"
-"""
-CENTOS_UNIT = r"""[Service]
-Type=notify
-WorkingDirectory=/var/lib/etcd/
-EnvironmentFile=-/etc/etcd/etcd.conf
-User=etcd
-ExecStart=/bin/bash -c "GOMAXPROCS=$(nproc) /usr/bin/etcd --name=\"${ETCD_NAME}\" --data-dir=\"${ETCD_DATA_DIR}\" --listen-client-urls=\"${ETCD_LISTEN_CLIENT_URLS}\""
-Restart=on-failure
-LimitNOFILE=65536
-"""
-
-
-@pytest.mark.parametrize("distribution", ["Debian", "CentOS"])
-@pytest.mark.long_except("Debian")
-def test_the_distributions_etcd_and_back(alone, distribution):
-    if distribution == "Debian":
-        # Its 3.4 has the API of version 2 only when told so.
-        alone.file("/etc/default/etcd").write_text('ETCD_ENABLE_V2="true"\n')
-    else:
-        alone.shell("rm -f /etc/default/etcd; mkdir -p /etc/etcd")
-        alone.file("/etc/etcd/etcd.conf").write_text(CENTOS_SETTINGS)
-        alone.file("/etc/systemd/system/etcd.service").write_text(CENTOS_UNIT)
-        alone.shell("systemctl daemon-reload")
-
-    def put(name):
-        alone.shell(f"ETCDCTL_API=3 etcdctl put {name} v3; ETCDCTL_API=2 etcdctl set dir/{name} 'v2 $x'")
-
-    def state():
-        """What runs, as whom, and what it holds."""
-        return alone.shell("""pid=$(systemctl show -p MainPID --value etcd)
-            stat -c %U /proc/$pid; readlink /proc/$pid/exe
-            ETCDCTL_API=3 etcdctl get --prefix ''
-            export ETCDCTL_API=2; for key in $(etcdctl ls --sort dir); do echo $key; etcdctl get $key; done""")
-    alone.shell("systemctl start etcd")
-    put("old")
-    before = state()
-    assert before.splitlines() == ["etcd", "/usr/bin/etcd", "old", "v3", "/dir/old", "v2 $x"]
-    for block in ["migration-before", "migration-backup", *["migration-config"] * (distribution == "Debian"),
-                  "take-over", "migration-check", "migration-version"]:
-        alone.do_alone(block)
-    assert state() == before.replace("/usr/bin/etcd", "/usr/bin/etcd-swift")
-    # Debian's unit names the member after its machine.
-    name = alone.shell("uname -n").strip() if distribution == "Debian" else "default"
-    alone.assert_recovered_alone({"old": "v3"}, name)
-    put("new")
-    held = state()
-    alone.do_alone("give-back")
-    alone.do_alone("rollback-check")
-    assert state() == held.replace("/usr/bin/etcd-swift", "/usr/bin/etcd")
-    alone.assert_recovered_alone({"old": "v3", "new": "v3"}, name)
-
-
 @pytest.mark.long
 def test_without_a_package(alone, tmp_path_factory):
     alone.shell("apt-get purge --yes etcd-swift")
