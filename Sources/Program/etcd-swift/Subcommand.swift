@@ -23,7 +23,8 @@ enum Subcommand {
         @Sendable (_ program: String, _ arguments: [String]) async -> Int32
 
     private static let client = EtcdCtl(
-        v2Backup: V2BackupCommand.command, backups: BackupKeys.reader)
+        v2Backup: V2BackupCommand.command, offline: RecoveryTools.ofClient,
+        backups: BackupKeys.reader)
 
     private static let bodies: [String: Body] = [
         "check": tool("check"),

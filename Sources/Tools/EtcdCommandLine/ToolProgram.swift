@@ -10,6 +10,8 @@ package struct ToolProgram: Sendable {
     package var describesCommands = false
     /// The last line of help texts.
     package var helpEnding = ""
+    /// The last line of the report about an invalid command line.
+    package var errorEnding = ""
     package var errorStyle = ErrorStyle.brief
     /// How the user has called the root command, if not by its name; such as `etcd-swift ctl`.
     package var calledAs: String?
@@ -97,7 +99,8 @@ package struct ToolProgram: Sendable {
     /// Reports an invalid command line, and returns the exit code.
     private func reject(_ error: ValueError, advice: String) -> Int32 {
         let line = "Error: \(error)\n"
-        ToolOutput.writeError(line + advice + (errorStyle == .usageAndError ? line : ""))
+        ToolOutput.writeError(
+            line + advice + (errorStyle == .usageAndError ? line : "") + errorEnding)
         return ToolExit.failure
     }
 
@@ -121,7 +124,7 @@ package struct ToolProgram: Sendable {
                     "Unknown help topic [`\(topics)`]\n"
                         + (errorStyle == .brief
                             ? pointerToHelp(top) : top.usage(isRequested: false)))
-                return 0
+                return ToolExit.failure
             }
             path.enter(next)
         }

@@ -7,6 +7,7 @@ import Glibc
 /// Runs the commands of the v3 API or, with `ETCDCTL_API=2`, those of the v2 API.
 package struct EtcdCtl: Sendable {
     private let v2Backup: ToolCommand
+    private let offline: OfflineCommands
     private let backups: BackupReader
 
     /// Creates the client. The parameters are the parts that read a member's files, which
@@ -14,9 +15,11 @@ package struct EtcdCtl: Sendable {
     ///
     /// - Parameters:
     ///   - v2Backup: the command `backup` of the v2 API.
+    ///   - offline: the commands of the v3 API that need no running member.
     ///   - backups: reads backups for `undo --from-backup`.
-    package init(v2Backup: ToolCommand, backups: BackupReader) {
+    package init(v2Backup: ToolCommand, offline: OfflineCommands, backups: BackupReader) {
         self.v2Backup = v2Backup
+        self.offline = offline
         self.backups = backups
     }
 
@@ -32,9 +35,17 @@ package struct EtcdCtl: Sendable {
         let arguments = ArgumentText.ofProcess(last: arguments.count)
         let version = getenv("ETCDCTL_API").map { String(cString: $0) } ?? ""
         unsetenv("ETCDCTL_API")
+        let v2 = V2Program(backup: v2Backup)
         switch version {
-        case "", "3": return await V3Program.run(arguments, calledAs: calledAs, backups: backups)
-        case "2": return await V2Program(backup: v2Backup).run(arguments)
+        case "", "3":
+            var v3 = V3Program.program(calledAs: calledAs, offline: offline, backups: backups)
+            if v2.accepts(arguments) {
+                v3.errorEnding =
+                    "This command line is for the v2 API, which was the default until etcdctl 3.3. "
+                    + "Set ETCDCTL_API=2 for the whole script.\n"
+            }
+            return await v3.run(arguments)
+        case "2": return await v2.run(arguments)
         default:
             ToolOutput.writeError("unsupported API version \(version)\n")
             return ToolExit.failure

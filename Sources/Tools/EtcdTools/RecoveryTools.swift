@@ -1,6 +1,6 @@
 //  The offline tools, as subcommands of the program and under the name `etcdutl`.
 
-import EtcdCommandLine
+package import EtcdCommandLine
 import EtcdConfig
 import RuntimeCore
 
@@ -24,12 +24,27 @@ package enum RecoveryTools {
         return await tools.run(arguments)
     }
 
+    /// The tools that `etcdctl` has, too. They use its global flag `--write-out`.
+    package static var ofClient: OfflineCommands {
+        var restore = RestoreCommand.command
+        restore.flags += RestoreCommand.ownFlags.map { $0.hidden() }
+        var status = SnapshotStatus.command
+        status.flags.append(timeout)
+        var defragment = Defragmentation.command
+        defragment.flags = [
+            .text("data-dir", "defragment this data directory of a stopped member instead"),
+            timeout,
+        ]
+        return OfflineCommands(snapshot: [restore, status], defragment: defragment)
+    }
+
+    private static let timeout = ToolFlag.duration(
+        "timeout", "time to wait to obtain a file lock on db file, 0 to block indefinitely",
+        initial: "10s")
+
     /// The flags of all commands.
     static let flags: [ToolFlag] = [
-        .duration(
-            "timeout",
-            "time to wait to obtain a file lock on db file, 0 to block indefinitely",
-            initial: "10s"),
+        timeout,
         .text(
             "write-out", "set the output format (fields, json, protobuf, simple, table)",
             shorthand: "w", initial: "simple", choices: ResultFormat.names),
@@ -74,5 +89,13 @@ package enum RecoveryTools {
             "\(invocation.program) version: \(ProgramVersion.etcd)\n"
                 + "API version: \(ProgramVersion.etcd.majorMinor)\n")
         return 0
+    }
+}
+
+extension ToolInvocation {
+    /// Whether the command runs as a part of one of etcd's tools, which read no configuration.
+    /// Our own commands of the client, such as `undo`, do not count.
+    var isEtcdTool: Bool {
+        program == "etcdutl" || program == "etcdctl" && words.first == "snapshot"
     }
 }

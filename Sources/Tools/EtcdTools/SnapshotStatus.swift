@@ -15,6 +15,8 @@ struct SnapshotStatus: Sendable, Equatable {
     var revision: Int64 = 0
     /// The number of keys that are not deleted.
     var totalKeys = 0
+    /// The number of records in all buckets.
+    var totalRecords = 0
     var totalBytes = 0
     /// The etcd release whose storage schema the database has; `nil` before 3.6.
     var version: SemanticVersion?
@@ -31,8 +33,10 @@ struct SnapshotStatus: Sendable, Equatable {
         }
         totalBytes = backend.views.sizeBytes
         var last = Int64(0)
+        var records = 0
         hash = backend.showingProgress("hashing") {
             backend.views.view().hash { bucket, key in
+                records += 1
                 if bucket == StoreBuckets.key.name, let key = RevisionKey(key) {
                     last = key.revision.main
                 }
@@ -41,6 +45,7 @@ struct SnapshotStatus: Sendable, Equatable {
         }
         if let corruption = backend.views.corruption { throw ToolError(corruption) }
         revision = last
+        totalRecords = records
         version = DatabaseRecords.schemaVersion(in: backend).flatMap { $0 < .etcd36 ? nil : $0 }
         do throws(MVCCError) {
             totalKeys = try backend.openStore().reader.keyCount
@@ -69,6 +74,13 @@ struct SnapshotStatus: Sendable, Equatable {
         ])
     }
 
+    /// The result as etcdctl 3.3 to 3.5 print it. They count records as keys, and show no version.
+    private var formerResult: ToolResult {
+        var former = self
+        former.totalKeys = totalRecords
+        return ToolResult(values: former.result.values.dropLast())
+    }
+
     private var versionText: String { version.map { "\($0)" } ?? "" }
 
     static let command = ToolCommand(
@@ -88,8 +100,8 @@ struct SnapshotStatus: Sendable, Equatable {
             try ResultFormat.check(invocation)
             let status = try SnapshotStatus(
                 of: invocation.arguments[0], timeout: invocation.lockTimeout)
-            ToolOutput.write(
-                try ResultFormat.text(status.result, invocation.text("write-out")))
+            let result = invocation.program == "etcdctl" ? status.formerResult : status.result
+            ToolOutput.write(try ResultFormat.text(result, invocation.text("write-out")))
             return 0
         })
 }

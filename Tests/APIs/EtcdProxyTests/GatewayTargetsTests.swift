@@ -157,8 +157,13 @@ struct GatewayOptionsTests {
                             + "Run 'etcd-swift gateway --help' for usage.\n"
                     ))
         }
-        for words in [[], ["-h"], ["--help"], ["stop"], ["--endpoints=a:1", "stop"]] {
-            #expect(GatewayOptions.parse(words) == .help(groupHelp))
+        for words in [["stop"], ["--endpoints=a:1", "stop"]] {
+            let message = """
+                Error: unknown command "stop" for "etcd-swift gateway"
+                Run 'etcd-swift gateway --help' for usage.
+
+                """
+            #expect(GatewayOptions.parse(words) == .failure(message))
         }
     }
 
@@ -196,7 +201,7 @@ struct GatewayOptionsTests {
 
     @Test("help is printed on request")
     func help() {
-        for words in [[], ["stop"], ["-h"], ["--help"]] {
+        for words in [[], ["-h"], ["--help"]] {
             #expect(GatewayOptions.parse(words) == .help(groupHelp))
         }
         for word in ["-h", "--help"] {

@@ -140,7 +140,15 @@ def program(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def recorded():
-    return recordings.load(RECORD)
+    """The outputs of 3.7.1, except where it succeeds with a command that it does not know."""
+    found = recordings.load(RECORD)
+    found["help: help nosuch"][0] = 1
+    found["help: lease nosuch"] = [1, [], ['Error: unknown command "nosuch" for "etcdctl lease"',
+                                           "Run 'etcdctl lease -help' for usage."]]
+    for label in found:
+        if label.endswith("snapshot status nothing.db"):
+            found[label] = [1, [], ["Error: stat nothing.db: no such file or directory"]]
+    return found
 
 
 @pytest.fixture(scope="module")

@@ -14,6 +14,8 @@ package struct ToolPath: Sendable {
     var root: ToolCommand { commands[0] }
     package var command: ToolCommand { commands[commands.count - 1] }
     var isRoot: Bool { commands.count == 1 }
+    /// Whether the command does nothing without one of its subcommands.
+    private var isGroup: Bool { command.body == nil && !command.subcommands.isEmpty }
     /// The names of the commands below the root.
     var words: [String] { commands.dropFirst().map(\.name) }
     /// The names of all commands, as the user types them.
@@ -35,30 +37,35 @@ package struct ToolPath: Sendable {
 
     package mutating func enter(_ command: ToolCommand) { commands.append(command) }
 
-    /// Returns the subcommand with the name `word`, or the only one whose name begins with it.
+    /// Returns the subcommand with the name `word`, or the only one whose name begins with it. A
+    /// hidden command does not make the abbreviation of a listed command ambiguous.
     package func subcommand(_ word: String) -> ToolCommand? {
         if let exact = command.subcommands.first(where: { $0.name == word }) { return exact }
-        let candidates = command.subcommands.filter {
+        var candidates = command.subcommands.filter {
             !$0.needsWholeName && $0.name.hasPrefix(word)
         }
+        if candidates.count > 1 { candidates.removeAll(where: \.isHidden) }
         return candidates.count == 1 ? candidates[0] : nil
     }
 
     /// Descends to the command in `arguments`, and returns the remaining flags and arguments.
     ///
-    /// - Throws: if the first argument is no subcommand of the root.
+    /// - Throws: if a subcommand is unknown. Below the root, cobra prints the help and succeeds
+    ///   instead, so a script would not notice that nothing was done.
     package mutating func resolve(_ arguments: [String]) throws(ValueError) -> [String] {
         var rest = arguments
         while let position = firstArgument(of: rest), let next = subcommand(rest[position]) {
             rest.remove(at: position)
             enter(next)
         }
-        if isRoot, let position = firstArgument(of: rest) {
-            throw ValueError(
-                "unknown command \"\(rest[position])\" for \"\(text)\""
-                    + suggestions(for: rest[position]))
+        if isRoot || isGroup, let position = firstArgument(of: rest) {
+            throw unknownCommand(rest[position])
         }
         return rest
+    }
+
+    func unknownCommand(_ word: String) -> ValueError {
+        ValueError("unknown command \"\(word)\" for \"\(text)\"" + suggestions(for: word))
     }
 
     /// Returns the position of the first argument that is neither a flag nor the value of one.
@@ -112,6 +119,8 @@ package struct ToolPath: Sendable {
         var invocation = ToolInvocation(program: root.name, words: words, line: line)
         try invocation.parse(
             arguments, flags: flags, dialect: dialect, takesValue: command.takesValue)
+        // `resolve` does not look at an empty argument, or at those after `--`.
+        if isGroup, let word = invocation.arguments.first { throw unknownCommand(word) }
         return invocation.isOn("help") ? nil : invocation
     }
 

@@ -1,7 +1,7 @@
 //  The command lines of `gateway start` and `grpc-proxy start`, with etcd's errors and help texts.
 
 /// The parser for `gateway` or `grpc-proxy`: a group whose only command is `start`. As in etcd, it
-/// uses cobra's syntax and ignores arguments that are not flags.
+/// uses cobra's syntax and ignores arguments of `start` that are not flags.
 package struct EtcdSubcommand: Sendable {
     package enum Outcome<Options: Sendable & Hashable>: Sendable, Hashable {
         case start(Options)
@@ -35,11 +35,12 @@ package struct EtcdSubcommand: Sendable {
         var path = ToolPath(root: ProgramCommand.root)
         path.enter(group)
         var rest = words
-        if let position = path.firstArgument(of: words) {
-            guard rest.remove(at: position) == "start" else { return .help(path.describedUsage) }
-            path.enter(group.subcommands[0])
-        }
         do throws(ValueError) {
+            if let position = path.firstArgument(of: words) {
+                let name = rest.remove(at: position)
+                guard name == "start" else { throw path.unknownCommand(name) }
+                path.enter(group.subcommands[0])
+            }
             guard let invocation = try path.parse(rest), path.command.subcommands.isEmpty else {
                 return .help(path.describedUsage)
             }

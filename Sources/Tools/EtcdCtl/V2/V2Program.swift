@@ -53,6 +53,26 @@ struct V2Program {
             ])
     }
 
+    /// Returns whether this program knows the command and all flags of a command line.
+    func accepts(_ words: [String]) -> Bool {
+        var invocation = ToolInvocation(program: root.name)
+        var command = root
+        var words = Array(words.prefix { $0 != "--" })
+        while true {
+            let dialect: FlagDialect = command.body == nil ? .go : .urfave
+            guard (try? invocation.parse(words, flags: command.flags, dialect: dialect)) != nil
+            else { return false }
+            words = invocation.arguments
+            // The parser takes an unknown flag after an argument for another argument.
+            if command.body != nil { return !words.contains { $0.hasPrefix("-") } }
+            guard let next = command.subcommands.first(where: { $0.name == words.first }) else {
+                return invocation.isOn("version")
+            }
+            command = next
+            words.removeFirst()
+        }
+    }
+
     /// Runs one command line, and returns the exit code.
     func run(_ words: [String]) async -> Int32 {
         var invocation = ToolInvocation(program: root.name)

@@ -13,13 +13,15 @@ enum V3Program {
     static let authentication = "Authentication commands"
     static let utilities = "Utility commands"
 
-    /// Runs one command line, and returns the exit code.
+    /// Returns the client with all its commands.
     ///
     /// - Parameter calledAs: how the user called the client, such as `etcd-swift ctl`; `nil` if by
     ///   the name `etcdctl`.
-    static func run(_ arguments: [String], calledAs: String?, backups: BackupReader) async -> Int32
+    static func program(calledAs: String?, offline: OfflineCommands, backups: BackupReader)
+        -> ToolProgram
     {
-        let root = commands(calledAs: calledAs, backups: backups)
+        var root = commands(calledAs: calledAs, backups: backups)
+        FormerCommands.add(offline, to: &root, isHidden: calledAs == nil)
         var program = ToolProgram(root: root, helpGroup: utilities)
         program.calledAs = calledAs
         // Scripts that call this program as etcdctl get exactly etcdctl's output.
@@ -28,7 +30,7 @@ enum V3Program {
         program.helpEnding =
             "Use \"etcdctl options\" for a list of global command-line options (applies to all "
             + "commands).\n"
-        return await program.run(arguments)
+        return program
     }
 
     /// Returns the tree of etcdctl's commands and ours.

@@ -24,8 +24,7 @@ struct StoreAccess {
     init(_ invocation: ToolInvocation) throws(ToolError) {
         self.invocation = invocation
         let given = invocation.values("config-file").last
-        // Under this name, the program behaves as etcd's tool, which reads no configuration.
-        if given == nil, invocation.program == "etcdutl" { return }
+        if given == nil, invocation.isEtcdTool { return }
         let environment = ProcessEnvironment.variables.filter { !$0.value.isEmpty }
         let isHost = Platform.current == .host
         let packaged =

@@ -75,7 +75,7 @@ struct RestoreCommand {
     private init(_ invocation: ToolInvocation) throws(ToolError) {
         guard
             invocation.arguments.count == 1
-                || invocation.arguments.isEmpty && invocation.program != "etcdutl"
+                || invocation.arguments.isEmpty && !invocation.isEtcdTool
         else {
             throw ToolError(
                 "snapshot restore requires exactly one argument", exitCode: ToolExit.badArguments)
