@@ -6,11 +6,13 @@ package import RuntimeCore
 
 /// A problem in a WAL segment or a snapshot file, described for operators.
 package struct FileProblem: Sendable, Equatable {
-    package enum Severity: Sendable {
+    package enum Severity: String, Sendable {
         /// A harmless problem: the member starts anyway.
         case note
         /// Corruption: the member does not start, or data is lost.
         case corruption
+        /// The files are in another directory: the member does not start, but no data is lost.
+        case misplaced
     }
 
     package let severity: Severity

@@ -59,7 +59,7 @@ enum DirectoryMeasurement {
         let inspection = try DataDirectoryInspection(directory)
         found.remedy = inspection.remedy?.description
         found.fileErrors = inspection.findings
-            .filter { $0.severity == .corruption }.map { "\($0.path): \($0.text)" }
+            .filter { $0.severity != .note }.map { "\($0.path): \($0.text)" }
         if found.fileErrors.isEmpty {
             try await measure(
                 directory, BackendQuota(setting: config?.quotaBackendBytes ?? 0), &found)

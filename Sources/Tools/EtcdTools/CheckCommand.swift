@@ -77,7 +77,8 @@ enum CheckCommand {
     }
 
     private static func line(_ finding: FileProblem) -> String {
-        var text = finding.severity == .corruption ? "corrupted: " : "note: "
+        var text =
+            finding.severity == .corruption ? "corrupted: " : "\(finding.severity.rawValue): "
         text += finding.path
         if let offset = finding.offset { text += " at byte \(offset)" }
         if let index = finding.index { text += ", entry \(index)" }
@@ -117,8 +118,8 @@ enum CheckCommand {
     }
 
     private static func json(_ finding: FileProblem) -> String {
-        var text =
-            "{\"severity\":\"\(finding.severity == .corruption ? "damage" : "note")\",\"file\":"
+        let severity = finding.severity == .corruption ? "damage" : finding.severity.rawValue
+        var text = "{\"severity\":\"\(severity)\",\"file\":"
         text += JSONValue.quoted(finding.path)
         if let offset = finding.offset { text += ",\"offset\":\(offset)" }
         if let index = finding.index { text += ",\"index\":\(index)" }

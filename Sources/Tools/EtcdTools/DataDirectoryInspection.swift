@@ -38,7 +38,7 @@ package struct DataDirectoryInspection {
     /// The newest snapshot that the WAL refers to, if its file is missing.
     private var missingSnapshot: (path: String, index: LogIndex)?
 
-    var problemCount: Int { findings.count { $0.severity == .corruption } }
+    var problemCount: Int { findings.count { $0.severity != .note } }
 
     /// Whether a member could start. It can if only files that it does not read are corrupted.
     var canStart: Bool {
@@ -59,6 +59,12 @@ package struct DataDirectoryInspection {
             }
         } catch {
             throw ToolError(error)
+        }
+        if let misplaced = MisplacedWAL(directory, in: files) {
+            add(.misplaced, directory.wal, misplaced.problem)
+            remedy = misplaced.remedy
+            try readDatabase()
+            return
         }
         try readWAL()
         try readSnapshots()

@@ -137,6 +137,78 @@ def test_damaged_log_ahead_of_the_database(start, tmp_path):
     assert_recovered([member], keys(95))
 
 
+def restore_anew(member, tmp_path, *flags):
+    """Backs the member up, writes a later key, and restores the backup into a new data directory."""
+    backup = str(tmp_path / "backup.db")
+    harness.run([harness.OURS, "snapshot", "save", "--endpoints", member.client, backup], check=True)
+    fill(member, first=V3_KEYS, count=1)
+    member.kill()
+    shutil.rmtree(member.data_dir)
+    harness.run([harness.OURS, "snapshot", "restore", backup, "--data-dir", member.data_dir,
+                 "--name", member.name, "--initial-cluster", member.initial_cluster,
+                 "--initial-advertise-peer-urls", member.peer, *flags], check=True)
+
+
+def misplaced(member):
+    """The advice of a start and of the tools, which report no corruption and move no WAL."""
+    def segments():
+        return sorted(pathlib.Path(member.directory).rglob("*.wal"))
+    before = segments()
+    advice = refusal(member)
+    assert json.loads(member.log_tail(1))["situation"] == "missing-files"
+    tools_agree(member, advice, *member.flags)
+    report = harness.run([harness.OURS, "check", "--data-dir", member.data_dir, *member.flags])
+    assert report.returncode == 1 and "misplaced: " in report.stdout and "corrupt" not in report.stdout
+    assert segments() == before
+    return advice
+
+
+@pytest.mark.parametrize("state", ["missing", "empty", "old", "old-token"])
+@pytest.mark.long_except("missing", "old")
+def test_restore_without_the_wal_dir(state, closing, tmp_path):
+    """etcd ignores the restored WAL. It creates a new one, or applies the old one to the backup.
+    In the second round, the old WAL is that of the first restore."""
+    member = closing(harness.Member("one"))
+    wal = pathlib.Path(member.directory, "disk/the wal")
+    member.flags = ["--wal-dir", f"{wal}/"]
+    fill(member.start().wait_ready(), count=5)
+    for _ in range(2 if state == "old" else 1):
+        restore_anew(member, tmp_path, *["--initial-cluster-token=new"] * (state == "old-token"))
+        if state in ("missing", "empty"):
+            shutil.rmtree(wal.parent)
+        if state == "empty":
+            wal.mkdir(parents=True)
+        advice = misplaced(member)
+        assert f"{member.data_dir}/member/wal" in advice
+        assert_recovered([follow(advice, member, tmp_path)], keys(5), only="key")
+
+
+def test_restore_with_a_wal_dir_that_the_member_lacks(start, tmp_path):
+    member = start()
+    fill(member, count=5)
+    wal = os.path.join(member.directory, "wal")
+    restore_anew(member, tmp_path, "--wal-dir", wal)
+    follow(misplaced(member).replace("WAL_DIR", wal), member, tmp_path)
+    assert_recovered([member], keys(5), only="key")
+
+
+@pytest.mark.parametrize("place", [shutil.copytree, os.symlink], ids=["copy", "link"])
+@pytest.mark.long_except("copy")
+def test_restored_wal_in_both_places(place, start, tmp_path):
+    """That is no mistake. Once the copy in member/wal is outdated, no advice may bring it back."""
+    member = start()
+    restore_anew(member, tmp_path)
+    wal = tmp_path / "wal"
+    place(f"{member.data_dir}/member/wal", wal)
+    member.flags = ["--wal-dir", str(wal)]
+    fill(member.start().wait_ready(), count=5)
+    member.terminate()
+    wal.rename(tmp_path / "unmounted")
+    assert ("run: " in refusal(member)) == (place is os.symlink)
+    (tmp_path / "unmounted").rename(wal)
+    assert_recovered([member.start()], keys(5), only="key")
+
+
 def test_intact_log_beside_a_current_database(start, closing):
     """Its v2 keys are in the log alone. Nothing is lost, so the revision stays."""
     member = start()

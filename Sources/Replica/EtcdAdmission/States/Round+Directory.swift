@@ -55,6 +55,10 @@ extension Round {
     /// Chooses the next state from the content of the data directory: empty, corrupted or usable.
     func examineDirectory() throws -> Admission.Transition {
         let directory = settings.directory
+        if let misplaced = MisplacedWAL(directory, in: local.fileSystem) {
+            throw BootstrapError(
+                description: "\(misplaced.problem). \(misplaced.remedy)", situation: .missingFiles)
+        }
         guard try Bootstrap.hasWAL(directory, in: local.fileSystem) else {
             try Bootstrap.checkUnused(directory, in: local.fileSystem)
             return .enter(.empty(FirstStart()))

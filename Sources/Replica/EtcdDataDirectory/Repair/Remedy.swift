@@ -22,6 +22,11 @@ package struct Remedy: Sendable, CustomStringConvertible {
     private let directory: DataDirectory
     private static let section = Situation.corrupted.section
 
+    init(_ directory: DataDirectory, description: String) {
+        self.directory = directory
+        self.description = description
+    }
+
     /// Chooses the step by reading all files of the data directory. Changes none.
     ///
     /// - Parameter isDatabaseCorrupted: true if the caller already knows that the database is
@@ -58,7 +63,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
                 + "database, and loses no "
                 + "write\(isIntact ? " if this is the right WAL" : ""). Before you start it "
                 + "again, run: mv \(quoted(aside)) "
-                + quoted(Self.unused(aside, in: fileSystem))
+                + quoted(Self.unused("\(aside).damaged", in: fileSystem))
         } else if isIntact, database?.cluster.members.count != 1,
             StartPlan.hasShortWAL(directory, in: fileSystem)
         {
@@ -87,7 +92,8 @@ package struct Remedy: Sendable, CustomStringConvertible {
     ) {
         let (local, isAlone, hasPeers) = membership(database, in: fileSystem)
         let root = String(directory.root.reversed().drop { $0 == "/" }.reversed())
-        let aside = DataDirectory(root: Self.unused(root, in: fileSystem), walDirectory: "")
+        let aside = DataDirectory(
+            root: Self.unused("\(root).damaged", in: fileSystem), walDirectory: "")
         let usual = DataDirectory(root: directory.root, walDirectory: "").wal
         var commands = [
             "mkdir \(quoted(aside.root))", "mv \(quoted(root))/* \(quoted(aside.root))",
@@ -181,19 +187,20 @@ package struct Remedy: Sendable, CustomStringConvertible {
         return (cluster, log)
     }
 
-    /// Returns a path beside `path` that no earlier repair has used.
-    private static func unused(_ path: String, in fileSystem: any FileSystem) -> String {
-        var candidate = "\(path).damaged"
+    /// Returns `path`, followed by a number if an earlier repair has used it.
+    static func unused(_ path: String, in fileSystem: any FileSystem) -> String {
+        var candidate = path
         var number = 1
         while (try? fileSystem.info(candidate)) != nil {
             number += 1
-            candidate = "\(path).damaged\(number)"
+            candidate = "\(path)\(number)"
         }
         return candidate
     }
 }
 
-private func quoted(_ text: String) -> String {
+/// Returns `text` as one word of a shell command.
+func quoted(_ text: String) -> String {
     if text.allSatisfy({ $0.isLetter || $0.isNumber || "/._-:=,@".contains($0) }) {
         return text
     }
