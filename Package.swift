@@ -231,7 +231,7 @@ folder(
                 "EtcdBackend", "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdGRPC", "EtcdHTTP",
                 "EtcdHTTPClient", "EtcdMVCC", "EtcdMembership",
                 "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine",
-                "EtcdTransport", "Raft", "RuntimeCore", "RuntimePosix",
+                "EtcdTLS", "EtcdTransport", "Raft", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
         module(
             "EtcdProxy",

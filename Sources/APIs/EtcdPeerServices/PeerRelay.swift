@@ -10,6 +10,7 @@ package import EtcdProto
 import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
+package import EtcdTLS
 package import EtcdTransport
 package import NIOCore
 package import Raft
@@ -19,11 +20,14 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
     private let queries: ClusterQueries
     private let transport: PeerTransport
     private let limit: TimeAmount
+    private let clientOptions: TLSOptions
 
+    /// - Parameter clientOptions: the certificates for the client ports of the peers.
     package init(
         queries: ClusterQueries, transport: PeerTransport, handler: RequestHandler,
-        loops: EventLoops
+        loops: EventLoops, clientOptions: TLSOptions
     ) {
+        self.clientOptions = clientOptions
         client = PeerServiceClient(
             client: queries.client, clusterID: handler.members.clusterID,
             lineage: { handler.v3.lineageID }, loops: loops.all)
@@ -55,6 +59,14 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
                 timeout: .milliseconds(Int64(clamping: timeout))
             ).map { .hash($0) }
         case .status(let member): status(of: member, on: loop).map { .status($0) }
+        case .revisions(let member, let index):
+            loop.makeFutureWithTask {
+                // A new client reads the certificates again, which may have been renewed.
+                let client = HTTPClient(loops: loop, tls: try TLSContext(clientOptions))
+                defer { client.shutdown() }
+                return await ClusterQueries(client: client, loop: loop)
+                    .revisions(of: member, after: index).map { .revisions($0) } ?? .failed(.timeout)
+            }
         case .version(let member, let timeout):
             queries.versions(
                 from: member.peerURLs[...], on: loop,

@@ -111,6 +111,16 @@ package struct MemberTLS: Sendable {
         return options
     }
 
+    /// Returns the options with which this member calls the client ports of its peers.
+    package static func optionsForClientPorts(_ config: ServerConfig) -> TLSOptions {
+        var options = optionsAsClient(config) ?? TLSOptions(config.peerTLS)
+        options.dials = true
+        // These lists restrict the clients of this member, not the servers that it calls.
+        options.allowedCommonNames = []
+        options.allowedHostNames = []
+        return options
+    }
+
     /// Reloads all files.
     package func reload() {
         client?.reload()

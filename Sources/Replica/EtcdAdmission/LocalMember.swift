@@ -362,12 +362,18 @@ package final class LocalMember: Sendable {
             let differing = replica.status.differingMembers
             text.family(
                 "etcd_swift_hash_mismatch",
-                "1 for each member whose keys are not those of a majority, by the last comparison.",
+                "1 for each member whose keys or auth revision are not those of a majority.",
                 type: "gauge",
                 replica.members.list.map { member in
                     let labels = "member=\(Self.label(member.name)),member_id=\"\(member.id)\""
                     return (labels, differing.contains(member.id) ? 1 : 0)
                 })
+            let unverified = replica.v3.disputes.unverified.withLock { $0 }
+            text.family(
+                "etcd_swift_unverified_entry",
+                "1 for each peer that may have applied an entry differently, and cannot be compared.",
+                type: "gauge",
+                unverified.map { ("member_id=\"\($0.peer)\",entry=\"\($0.rule.rawValue)\"", 1) })
         }
         if waiting.isEmpty { return }
         text.family(

@@ -36,4 +36,13 @@ extension PeerConnectivity {
     package func v2Keys(of id: MemberID) -> PeerV2Keys { .unknown }
     package func release(of id: MemberID) -> SemanticVersion? { nil }
     package func lineage(of id: MemberID) -> LineageID? { nil }
+
+    /// Returns the peers that ran etcd when they were last connected, with their releases.
+    package func etcdPeers(in members: MemberDirectory) -> [(
+        member: Member, release: SemanticVersion
+    )] {
+        members.list.compactMap { member in
+            lineage(of: member.id) == nil ? release(of: member.id).map { (member, $0) } : nil
+        }
+    }
 }

@@ -42,7 +42,7 @@ package struct AuthLog: Sendable {
         // etcd logs the errors of its auth store, which have another prefix.
         var fields = ["user": user, "error": message.replacing("etcdserver:", with: "auth:")]
         if error == .authFailed || error == .noPasswordUser {
-            if error == .authFailed, auth.passwordHash(of: user) != nil {
+            if error == .authFailed, auth.user(user) != nil {
                 log(.info, "invalid password", ["user-name": user], remote)
             }
             return log(.warning, "invalid authentication was requested", fields, remote)

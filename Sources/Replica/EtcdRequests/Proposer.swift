@@ -25,6 +25,7 @@ package final class Proposer: Sendable {
     private let access: AccessControl
     private let consensus: any Port<ConsensusInput>
     private let peers: any PeerConnectivity
+    package let disputes: DisputeFilter
 
     init(
         _ replica: Replica, access: AccessControl, consensus: any Port<ConsensusInput>,
@@ -34,6 +35,7 @@ package final class Proposer: Sendable {
         self.access = access
         self.consensus = consensus
         self.peers = peers
+        disputes = DisputeFilter(replica, peers: peers)
     }
 
     private var settings: ReplicaConfiguration { replica.configuration }
@@ -56,6 +58,7 @@ package final class Proposer: Sendable {
             let id = makeID()
             let data = encode(kind, id, sender)
             if data.count > settings.maxRequestBytes { return .failure(.requestTooLarge) }
+            if let error = disputes.rejection(of: kind, from: sender) { return .failure(error) }
             let backlogMax =
                 if case .leaseRevoke = kind { Limits.unappliedBeforeRevocationMax } else {
                     Limits.unappliedEntriesMax

@@ -6,6 +6,7 @@ package import EtcdMembership
 package import EtcdProto
 package import Raft
 import RuntimeCore
+import Synchronization
 
 /// The set of active alarms. Only the apply role changes it; any thread may read it.
 package final class Alarms: Sendable {
@@ -15,6 +16,7 @@ package final class Alarms: Sendable {
     private let active = Locked<[AlarmMember]>([])
     /// The alarms that clients or other members have raised since this member's startup.
     private let raisedByClients = Locked<[AlarmMember]>([])
+    private let hadBothKinds = Atomic(false)
 
     package init() {}
 
@@ -25,6 +27,11 @@ package final class Alarms: Sendable {
 
     package var isOutOfSpace: Bool { isActive(.nospace) }
     package var isCorrupt: Bool { isActive(.corrupt) }
+    package var isAnyActive: Bool { isOutOfSpace || isCorrupt }
+
+    /// Whether NOSPACE and CORRUPT have been active together, and one of them still is. etcd before
+    /// 3.6 then enforces at most one of them.
+    var hasHadBothKinds: Bool { hadBothKinds.load(ordering: .relaxed) }
 
     private func isActive(_ kind: AlarmType) -> Bool {
         active.withLock { $0.contains { $0.alarm == kind } }
@@ -66,6 +73,7 @@ package final class Alarms: Sendable {
             return true
         }
         if isNew { backend.put(Alarms.bucket, key: Alarms.key(alarm), value: .empty) }
+        noteKinds()
     }
 
     /// Disarms an alarm. Returns false if it was not active.
@@ -77,7 +85,12 @@ package final class Alarms: Sendable {
         }
         raisedByClients.withLock { raised in raised.removeAll { $0 == alarm } }
         if wasActive { backend.delete(Alarms.bucket, key: Alarms.key(alarm)) }
+        noteKinds()
         return wasActive
+    }
+
+    private func noteKinds() {
+        if isOutOfSpace == isCorrupt { hadBothKinds.store(isCorrupt, ordering: .relaxed) }
     }
 
     /// Replaces all alarms by those of the database. Skips records that cannot be decoded.
@@ -89,6 +102,7 @@ package final class Alarms: Sendable {
         }
         found.sort { Alarms.order($0) < Alarms.order($1) }
         active.withLock { $0 = found }
+        noteKinds()
     }
 
     /// Deletes the alarms of these kinds from a database that no member uses, and returns them.

@@ -53,14 +53,27 @@ package struct BackendQuota: Sendable, Hashable {
     }
 
     /// Returns the bytes that a transaction counts against the quota: the puts of its larger
-    /// branch. As in etcd, puts of nested transactions are not counted.
+    /// branch, including those of nested transactions.
     package static func cost(_ request: TxnRequest) -> Int {
         func sum(_ operations: [RequestOp]) -> Int {
             operations.reduce(0) { sum, operation in
-                if case .put(let put)? = operation.request { sum + cost(put) } else { sum }
+                switch operation.request {
+                case .put(let put): sum + cost(put)
+                case .txn(let inner): sum + cost(inner)
+                case .range, .deleteRange, nil: sum
+                }
             }
         }
         return max(sum(request.success), sum(request.failure))
+    }
+
+    /// Returns whether a transaction has a put that is not nested. Before 3.5.33, 3.6.14 and 3.7.1,
+    /// etcd counted only these puts.
+    static func hasOuterPut(_ request: TxnRequest) -> Bool {
+        func isPut(_ operation: RequestOp) -> Bool {
+            if case .put = operation.request { true } else { false }
+        }
+        return request.success.contains(where: isPut) || request.failure.contains(where: isPut)
     }
 
     package static let costOfLease = leaseBytes

@@ -11,6 +11,9 @@ import RuntimeCore
 
 /// A summary of a member's state right after an entry at which all members compare their state.
 package struct ComparisonPoint: Sendable {
+    /// The key of `parts` for the auth revision.
+    package static let authRevisionPart = "auth revision"
+
     package let index: LogIndex
     package let revision: Int64
     /// The checksums of the leases, the users and the v2 keys, by name (`HashKVResponse.parts`).
@@ -54,6 +57,7 @@ package struct ComparisonPoint: Sendable {
             nodes += node.nodes
         }
         parts = sums
+        parts[Self.authRevisionPart] = UInt32(truncatingIfNeeded: v3.auth.revision)
     }
 }
 

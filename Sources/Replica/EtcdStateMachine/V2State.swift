@@ -2,6 +2,7 @@
 //  and watch it directly: passing a read to another thread would cost more than the read itself.
 
 import EtcdMembership
+package import EtcdProto
 package import EtcdV2Store
 package import Raft
 package import RuntimeCore
@@ -114,6 +115,13 @@ package final class V2State: Sendable {
             $0.status.readError == nil
                 ? $0.store.tree(at: path, now: WallTime(unixNanoseconds: 0)) : nil
         }
+    }
+
+    /// Returns whether a request sets the TTL of an existing directory, as `updatedir` does.
+    package func updatesDirectory(_ request: V2Request) -> Bool {
+        request.method == .put && request.previousExists == true && request.value.isEmpty
+            && request.previousIndex == 0 && request.previousValue.isEmpty
+            && content.read { $0.store.isDirectory(request.path) }
     }
 
     /// Whether authentication is enabled for the v2 API. Takes no lock.

@@ -21,6 +21,7 @@ package final class V3ReadState: Sendable {
     package let quota: BackendQuota
     package let metrics = V3Metrics()
     package let comparisons = ComparisonPoints()
+    package let disputes = DisputedEntries()
     /// The revision at which a forced new cluster has left its former backup line; `nil` unless
     /// this process has applied that entry.
     package let forcedRevision = Locked<Int64?>(nil)

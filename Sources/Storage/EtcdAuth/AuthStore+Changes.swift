@@ -44,8 +44,7 @@ extension AuthStore {
     /// - Throws: `userEmpty`, `nameTooLong`, `userExists`, or an error for an invalid password
     ///   hash.
     package func addUser(_ request: AuthUserAddRequest, in backend: Backend) throws(AuthError) {
-        if request.name.isEmpty { throw .userEmpty }
-        try AuthStore.checkLength(request.name)
+        if let error = Self.rejection(ofName: request.name, ifEmpty: .userEmpty) { throw error }
         try state.write { state throws(AuthError) in
             if state.users[Bytes(request.name)] != nil { throw .userExists }
             let options = request.options ?? UserAddOptions()
@@ -147,8 +146,7 @@ extension AuthStore {
     // MARK: roles
 
     package func addRole(_ name: String, in backend: Backend) throws(AuthError) {
-        if name.isEmpty { throw .roleEmpty }
-        try AuthStore.checkLength(name)
+        if let error = Self.rejection(ofName: name, ifEmpty: .roleEmpty) { throw error }
         try state.write { state throws(AuthError) in
             if state.roles[Bytes(name)] != nil { throw .roleExists }
             AuthStore.set(AuthRole(name: Bytes(name)), Bytes(name), &state, backend)
@@ -202,7 +200,7 @@ extension AuthStore {
     }
 
     /// Whether the permission covers a key or a range that is not empty.
-    private static func holdsKeys(_ permission: Permission) -> Bool {
+    package static func holdsKeys(_ permission: Permission) -> Bool {
         if permission.key.isEmpty { return false }
         let end = permission.rangeEnd
         return end.isEmpty || end == Bytes([0]) || end > permission.key
@@ -240,14 +238,15 @@ extension AuthStore {
 
     package var roleNames: [String] { state.read { AuthStore.sorted($0.roles.keys) } }
 
+    /// Returns an error if the name of a user or role cannot be a key of the database.
+    package static func rejection(ofName name: String, ifEmpty: AuthError) -> AuthError? {
+        if name.isEmpty { return ifEmpty }
+        return name.utf8.count > Backend.keyBytesMax ? .nameTooLong : nil
+    }
+
     // MARK: private steps
 
     static func isRoot(_ name: String) -> Bool { name.isExactly(root) }
-
-    /// Throws if a name is too long to be a key of the database.
-    private static func checkLength(_ name: String) throws(AuthError) {
-        if name.utf8.count > Backend.keyBytesMax { throw .nameTooLong }
-    }
 
     /// Returns the password hash to store. Raft entries from etcd before 3.5 contain the password
     /// instead of a hash, so it is hashed here. If the entry has neither, the hash is empty, and no
@@ -266,11 +265,8 @@ extension AuthStore {
             }
             return hash
         }
-        // Members of etcd accept only the standard alphabet with padding, and report this error.
-        let digits = hashed.utf8.filter { $0 != 0x0A && $0 != 0x0D }
-        guard digits.count % 4 == 0, !digits.contains(UInt8(ascii: "-")),
-            !digits.contains(UInt8(ascii: "_")), let hash = ProtobufJSON.readBase64(Bytes(hashed))
-        else { throw .noPasswordUser }
+        // Members of etcd report this error, too.
+        guard let hash = PasswordHash.decode(hashed) else { throw .noPasswordUser }
         return hash
     }
 

@@ -291,10 +291,8 @@ package final class AuthStore: Sendable {
         return isStrong && PasswordHash.matches(password, present) ? present : hash
     }
 
-    /// The stored hash of a user's password; `nil` if there is no such user.
-    package func passwordHash(of name: String) -> Bytes? {
-        state.read { $0.users[Bytes(name)]?.password }
-    }
+    /// Returns the stored record of a user; `nil` if there is no such user.
+    package func user(_ name: String) -> User? { state.read { $0.users[Bytes(name)] } }
 
     /// Applies the Raft entry of an authentication, and returns the simple token, which is valid on
     /// every member from then on. With signed tokens the result is empty: they are not part of the

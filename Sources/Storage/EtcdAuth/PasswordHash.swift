@@ -38,6 +38,16 @@ package enum PasswordHash {
         return String(decoding: quoted.dropFirst().dropLast(), as: UTF8.self)
     }
 
+    /// Decodes a hash from a Raft entry. Like etcd, returns `nil` unless it is Base64 with the
+    /// standard alphabet and with padding.
+    package static func decode(_ text: String) -> Bytes? {
+        let digits = text.utf8.filter { $0 != 0x0A && $0 != 0x0D }
+        guard digits.count % 4 == 0, !digits.contains(UInt8(ascii: "-")),
+            !digits.contains(UInt8(ascii: "_"))
+        else { return nil }
+        return ProtobufJSON.readBase64(Bytes(text))
+    }
+
     /// Returns the cost of a hash, such as 10 for `$2a$10$…`; `nil` if it has none.
     static func cost(of hash: Bytes) -> Int? {
         hash.text.split(separator: "$").dropFirst().first.flatMap { Int($0) }

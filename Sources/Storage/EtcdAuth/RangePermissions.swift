@@ -28,8 +28,8 @@ struct KeyCoverage: Sendable, Hashable {
     }
 
     /// Returns whether the set contains all keys of a request's range. For an inverted or empty
-    /// range, it must contain the start key. That is etcd's rule, and all members must decide
-    /// alike.
+    /// range, it must contain the start key. etcd denies some of these ranges all the same,
+    /// depending on the shape of its interval tree (`DisputedRule.emptyRange`).
     func covers(_ key: Bytes, _ end: Bytes) -> Bool {
         guard !end.isEmpty, let wanted = KeyCoverage.span(key, end) else {
             return spans.contains { span in span.start <= key && span.end.map { key < $0 } ?? true }

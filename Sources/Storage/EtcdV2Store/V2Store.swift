@@ -93,6 +93,12 @@ package final class V2Store {
         return view(of: lookup.node, at: path, now: now, levels: .max, showsHidden: true)
     }
 
+    /// Whether there is a directory at `path`. Not counted in the statistics.
+    package func isDirectory(_ path: Bytes) -> Bool {
+        let lookup = lookUp(V2Path(path))
+        return lookup.isComplete && lookup.node.isDirectory
+    }
+
     /// Whether there is a directory at `path` with at least one node, hidden ones included. Not
     /// counted in the statistics.
     package func hasNodes(below path: Bytes) -> Bool {

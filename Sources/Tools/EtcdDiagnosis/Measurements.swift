@@ -44,6 +44,10 @@ struct Measurements: Sendable {
         var hasStarted: Bool { !name.isEmpty || !clientURLs.isEmpty }
         /// The version of etcd-swift or of etcd that the member runs.
         var release: String { metrics?.latest.ownVersion ?? status?.version ?? "" }
+        /// Whether the member is known to run etcd. On its peer port, etcd's status has no header.
+        var runsEtcd: Bool {
+            metrics.map { $0.latest.ownVersion == nil } ?? (status != nil && status?.header == nil)
+        }
     }
 
     /// A certificate, and where it was found.

@@ -29,6 +29,8 @@ struct MetricsReading: Sendable {
     private(set) var otherLineages: [(member: String, dataSummary: String)] = []
     /// The members whose keys differed from the majority's in the last periodic comparison.
     private(set) var differingMembers: [UInt64] = []
+    /// The peers that may have applied a kind of entry differently, and could not be compared.
+    private(set) var unverifiedEntries: [(member: UInt64, entry: String)] = []
 
     init(_ text: String) {
         for line in text.split(separator: "\n") where !line.hasPrefix("#") {
@@ -56,6 +58,11 @@ struct MetricsReading: Sendable {
                 let id = Self.label("member_id", in: line).flatMap({ UInt64($0, radix: 16) })
             {
                 differingMembers.append(id)
+            }
+            if name == "etcd_swift_unverified_entry",
+                let id = Self.label("member_id", in: line).flatMap({ UInt64($0, radix: 16) })
+            {
+                unverifiedEntries.append((id, Self.label("entry", in: line) ?? ""))
             }
             if name == "etcd_server_id" {
                 memberID = Self.label("server_id", in: line).flatMap { UInt64($0, radix: 16) }

@@ -164,6 +164,8 @@ def test_three_members_of_kubeasz_with_a_writer(set_up):
                 assert f"OK: the service runs {program}," in each.ask(f"export {only(each)}\n{BLOCKS[block]}")
     finally:
         kept = writer.stop()
+    assert_fails(machines[0].attempt(f"{ENVIRONMENT}\nexport {only(machines[2])}\n{BLOCKS['take-over']}"),
+                 "is another member")
     assert_cluster_recovered(machines, {f"writer/{number}": number for number in kept})
 
 
@@ -176,6 +178,7 @@ def test_wrapper_script_is_changed_by_hand(set_up):
     alone.do_alone("migration-record")
     alone.shell(f"sed -i s,/usr/bin/etcd,{OURS}, /usr/local/bin/etcd; systemctl restart etcd")
     alone.do_alone("migration-check")
+    assert_fails(alone.attempt(BLOCKS["take-over"]), "there is no record")
     assert state(alone) == before.replace("/usr/bin/etcd", OURS)
 
 
@@ -212,8 +215,19 @@ def migrate(tmp_path):
     """migrate(command, member) runs the script without systemd."""
     (tmp_path / "etcd-swift").symlink_to(os.path.abspath(harness.OURS))
     return lambda command, member: subprocess.run(
-        [harness.ROOT / "packaging/systemd/migrate", command], capture_output=True, text=True,
+        [harness.ROOT / "packaging/systemd/migrate", command, "no-such-service"], capture_output=True, text=True,
         env={"HOME": tmp_path, "PATH": f"{tmp_path}:/usr/bin:/bin", "ETCDCTL_ENDPOINTS": member.client})
+
+
+@pytest.mark.long
+def test_common_client_url_does_not_hide_a_stopped_member(closing, migrate):
+    first, *others = closing(harness.Cluster(3)).members
+    for member in (first, *others):
+        member.start([f"--advertise-client-urls={first.client}"])
+    first.wait_ready()
+    others[0].kill()
+    first.wait_ready()
+    assert_fails(migrate("switch", first), "the cluster is not healthy")
 
 
 @pytest.mark.long

@@ -47,6 +47,7 @@ package final class SimulatedConnectivity: PeerConnectivity {
     /// By member, with the number of its start.
     private let reported = Locked<[MemberID: (start: Int, keys: PeerV2Keys)]>([:])
     private let lineages = Locked<[MemberID: LineageID]>([:])
+    private let releases = Locked<[MemberID: SemanticVersion]>([:])
 
     package init(since: [MemberID: Instant] = [:]) { self.since = Locked(since) }
 
@@ -54,6 +55,11 @@ package final class SimulatedConnectivity: PeerConnectivity {
     package func activeSince(_ id: MemberID) -> Instant? { since.withLock { $0[id] } }
     package func v2Keys(of id: MemberID) -> PeerV2Keys {
         reported.withLock { $0[id]?.keys ?? .unknown }
+    }
+
+    package func release(of id: MemberID) -> SemanticVersion? { releases.withLock { $0[id] } }
+    package func set(release: String, of id: MemberID) {
+        releases.withLock { $0[id] = SemanticVersion(release) }
     }
 
     package func lineage(of id: MemberID) -> LineageID? { lineages.withLock { $0[id] } }

@@ -35,7 +35,7 @@ extension Measurements {
     static let testTime = 1_800_000_000
 
     /// - Parameter names: of the members.
-    fileprivate static func healthy(_ names: String...) -> Measurements {
+    static func healthy(_ names: String...) -> Measurements {
         let names = names.isEmpty ? ["a", "b", "c"] : names
         var measured = Measurements()
         measured.now = testTime
@@ -56,7 +56,7 @@ extension Measurements {
     }
 
     /// Replaces the metrics of a member, read in an interval of two seconds.
-    fileprivate mutating func setMetrics(_ place: Int, _ latest: String, earlier: String = "") {
+    mutating func setMetrics(_ place: Int, _ latest: String, earlier: String = "") {
         let common = """
             process_start_time_seconds \(Self.testTime - 3_600)
             etcd_debugging_mvcc_compact_revision 4000
@@ -150,6 +150,16 @@ private let faults: [Fault] = [
             etcd_swift_hash_mismatch{member="a",member_id="1"} 0
             etcd_swift_hash_mismatch{member="c",member_id="3"} 1
             """)
+    },
+    Fault("older-permission-checks", .warning, "c runs etcd 3.5.16") {
+        $0.setMetrics(0, "etcd_swift_auth_enabled 1")
+        for place in 0..<3 { $0.members[place].status?.version = "3.5.16" }
+        // This is how the console sees a member of etcd.
+        $0.members[2].metrics = nil
+        $0.members[2].status?.header = nil
+    },
+    Fault("unverified-entry", .problem, "c after a put") {
+        $0.setMetrics(0, #"etcd_swift_unverified_entry{member_id="3",entry="a put"} 1"#)
     },
     Fault("damaged-files", .problem, "db: page 7") { $0.fileErrors = ["db: page 7"] },
     Fault("space-low", .warning, "(90 %)", "/registry/events/ 40 MB, 'a b' 5.0 MB") {

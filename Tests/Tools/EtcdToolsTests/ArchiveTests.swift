@@ -104,8 +104,8 @@ import Testing
         let auth = try await restore().v3.auth
         #expect(try auth.userNames == ["u", "v"] && auth.roles(of: "u") == ["role"])
         #expect(auth.revision == member.fixture.v3.auth.revision)
-        #expect(PasswordHash.matches("secret-2", auth.passwordHash(of: "u") ?? .empty))
-        #expect(auth.passwordHash(of: "v") == Bytes("hash"))
+        #expect(PasswordHash.matches("secret-2", auth.user("u")?.password ?? .empty))
+        #expect(auth.user("v")?.password == Bytes("hash"))
     }
 
     @Test("Overlapping segments are harmless, and stand in for each other (1043)")
@@ -180,7 +180,7 @@ import Testing
         let salts = try ["one", "two"].map { password in
             let member = try ArchivingMember(place)
             member.apply(.authUserAdd(AuthUserAddRequest(name: "u", password: password)))
-            return try #require(member.fixture.v3.auth.passwordHash(of: "u")).prefix(29)
+            return try #require(member.fixture.v3.auth.user("u")?.password).prefix(29)
         }
         #expect(salts[0] == salts[1])
     }

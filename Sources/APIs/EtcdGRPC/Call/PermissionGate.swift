@@ -21,7 +21,7 @@ package struct PermissionGate: Sendable {
         /// fail the call: the decision is made with the users and roles that this member has now.
         var isLocal = false
         /// Whether even a permitted call waits for the barrier. That is needed where the apply role
-        /// would not notice that the caller's credentials have been revoked.
+        /// of some member would not notice that the caller's permission has ended.
         var isLastCheck = false
         /// Whether the method belongs to the Lock or Election service, whose errors have the code
         /// Unknown.
@@ -58,7 +58,8 @@ package struct PermissionGate: Sendable {
             isLocal: @autoclosure () -> Bool = false
         ) -> Decision {
             guard let error = handler.access.permissionError(of: kind, context) else {
-                return Decision()
+                return Decision(
+                    isLastCheck: handler.proposer.disputes.needsCurrentPermissions(for: kind))
             }
             if let invalid = invalid() { return Decision(error: invalid, isLocal: true) }
             return Decision(error: error, isLocal: isLocal())

@@ -31,11 +31,19 @@ package enum ClusterService {
             },
             .unary(service, "MemberUpdate", gateway: "/v3/cluster/member/update") {
                 (request: MemberUpdateRequest, call: ServerCall<MemberUpdateResponse>) in
-                change(call, handler) { address in
-                    handler.cluster.updateMember(
-                        MemberID(request.id), peerURLs: request.peerURLs, address: address)
-                } response: { members in
-                    MemberUpdateResponse(header: header(handler), members: members)
+                if !areValid(request.peerURLs),
+                    handler.proposer.disputes.rejection(of: .invalidPeerURLs) != nil
+                {
+                    return call.fail(.memberURLsInvalid)
+                }
+                // The entry contains the member's role, which a promotion may just have changed.
+                call.catchUp(on: handler, isLocal: true) {
+                    change(call, handler) { address in
+                        handler.cluster.updateMember(
+                            MemberID(request.id), peerURLs: request.peerURLs, address: address)
+                    } response: { members in
+                        MemberUpdateResponse(header: header(handler), members: members)
+                    }
                 }
             },
             .unary(service, "MemberList", gateway: "/v3/cluster/member/list") {

@@ -85,7 +85,9 @@ package final class KVService: Sendable {
     }
 
     @Sendable private func txn(_ request: TxnRequest, _ call: ServerCall<TxnResponse>) {
-        guard handler.kv.mustCheckRanges(request) else { return serve(request, call) }
+        guard handler.proposer.disputes.needsCurrentState(for: request) else {
+            return serve(request, call)
+        }
         call.waitToRead(on: handler, handler.reads.startLinearizableRead()) {
             if let error = self.handler.kv.rangeRevisionError(request, context: call.context) {
                 return call.fail(error)

@@ -55,9 +55,8 @@ struct JoinClient: Sendable {
         requirement = TLSRequirement(join, config)
         endpoints = try Newcomer(join, config).endpoints(
             attempt: attempt, known: known.filter(requirement.permits), own: ownURLs)
-        var settings = try ClientSettings([endpoints[0]], join, config)
+        let settings = try ClientSettings([endpoints[0]], join, config)
         client = try Client(settings, loop: loop)
-        settings.tls.dials = true
         metrics = ClusterQueries(
             client: HTTPClient(loops: loop, tls: try TLSContext(settings.tls)), loop: loop)
     }
@@ -222,10 +221,7 @@ extension ClientSettings {
         throws(BootstrapError)
     {
         self.init(endpoints: urls)
-        tls = MemberTLS.optionsAsClient(config) ?? TLSOptions(config.peerTLS)
-        // These lists restrict the clients of this member, not the servers that it calls.
-        tls.allowedCommonNames = []
-        tls.allowedHostNames = []
+        tls = MemberTLS.optionsForClientPorts(config)
         if !join.user.isEmpty {
             user = ClientSettings.User(
                 name: join.user, password: try JoinClient.password(in: join.passwordFile))

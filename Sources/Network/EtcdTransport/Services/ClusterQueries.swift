@@ -101,6 +101,25 @@ package struct ClusterQueries: Sendable {
         return nil
     }
 
+    /// Returns the revisions that a member reports at `/metrics` after it has applied `index`;
+    /// `nil` if none of its client URLs responds, or if it does not catch up within about a second.
+    package func revisions(of member: Member, after index: LogIndex) async -> PeerRevisions? {
+        func read(_ url: String) async -> PeerRevisions? {
+            await fetch("/metrics", at: url, .seconds(2), bodyMax: 16 << 20).flatMap {
+                PeerRevisions(metrics: Array($0.body.readableBytesView), of: member.id)
+            }
+        }
+        for url in member.clientURLs {
+            for _ in 0..<5 {
+                guard let first = await read(url) else { break }
+                // Only in a second response are the revisions certain to be as new as that index.
+                if first.applied >= index { return await read(url) }
+                try? await Task.sleep(for: .milliseconds(200))
+            }
+        }
+        return nil
+    }
+
     /// Asks the first member that responds at these client URLs whether it has a leader. Returns
     /// that member's ID if it has none. Returns `nil` if it has one, or if no member responds.
     package func memberWithoutLeader(at urls: [String], timeout: TimeAmount) async -> MemberID? {

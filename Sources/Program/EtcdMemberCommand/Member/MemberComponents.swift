@@ -95,10 +95,13 @@ struct MemberComponents: Sendable {
         }
         self.memoryMonitor = memoryMonitor
         let dispatchers = ReplyDispatchers(loops.all)
-        relay = PeerRelay(queries: queries, transport: transport, handler: handler, loops: loops)
+        let clientOptions = MemberTLS.optionsForClientPorts(config)
+        relay = PeerRelay(
+            queries: queries, transport: transport, handler: handler, loops: loops,
+            clientOptions: clientOptions)
         procedures = ProcedureRunner(
             handler: handler, dispatchers: dispatchers, queries: queries, transport: transport,
-            loops: loops)
+            loops: loops, clientOptions: clientOptions)
         if config.featureGates.contains(.stopGRPCServiceOnDefrag) {
             health.followDefragmentation(of: handler, logger: logger)
         }

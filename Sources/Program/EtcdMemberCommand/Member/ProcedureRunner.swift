@@ -4,6 +4,7 @@ import EtcdNet
 import EtcdPeerServices
 import EtcdRequestDispatch
 import EtcdRequests
+import EtcdTLS
 import EtcdTransport
 import NIOCore
 import RuntimeCore
@@ -15,6 +16,7 @@ struct ProcedureRunner: Sendable {
     let queries: ClusterQueries
     let transport: PeerTransport
     let loops: EventLoops
+    let clientOptions: TLSOptions
 
     /// Runs a procedure on an event loop. Returns its outcome, or `nil` as soon as the calling task
     /// is cancelled.
@@ -28,7 +30,8 @@ struct ProcedureRunner: Sendable {
         let dispatcher = dispatchers.dispatcher(of: loop)
         // Use a separate relay, so that its queries do not wait behind forwarded keep-alives.
         let relay = PeerRelay(
-            queries: queries, transport: transport, handler: handler, loops: loops)
+            queries: queries, transport: transport, handler: handler, loops: loops,
+            clientOptions: clientOptions)
         let (outcomes, outcome) = AsyncStream.makeStream(of: Body.Outcome.self)
         let driver = NIOLoopBoundBox.makeEmptyBox(
             valueType: ProcedureDriver<Body>.self, eventLoop: loop)

@@ -64,6 +64,9 @@ package enum PeerQuery: Sendable {
     case version(of: Member, timeoutMilliseconds: UInt64)
     /// Asks for the member's status, with a timeout of one second.
     case status(of: Member)
+    /// Asks a member that runs etcd for its revisions, once it has applied the entry `after`. Only
+    /// its client port tells them.
+    case revisions(of: Member, after: LogIndex)
 }
 
 /// A peer's response to a `PeerQuery`.
@@ -77,6 +80,7 @@ package enum PeerResponse: Sendable {
     case version(SemanticVersion)
     /// The peer's status. A peer that runs etcd reports only its version.
     case status(StatusResponse)
+    case revisions(PeerRevisions)
     /// The request has failed. The error is `.leaseNotFound` if the leader does not know the lease.
     case failed(ServerError)
 }

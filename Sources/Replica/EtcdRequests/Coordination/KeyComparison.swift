@@ -1,5 +1,6 @@
 //  Compares the keys of this member with those of the majority (`--compare-interval`).
 
+import EtcdAuth
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
@@ -14,12 +15,15 @@ package import RuntimeCore
 /// A member begins a round after startup, after it has received a snapshot, and when it has not
 /// compared for one period. It proposes an entry, and all members that run etcd-swift compare their
 /// state as of that entry. A member also begins a round when a peer that has missed the last round
-/// reconnects, because a peer that runs etcd never begins one.
+/// reconnects, because a peer that runs etcd never begins one. And it begins one right
+/// after an entry that such a peer may have applied in another way (`DisputeReview`).
 ///
 /// A difference is only reported, in a log message and in `ReplicaStatus.differingMembers`. Nothing
 /// is repaired, because the majority may be wrong, for example when only one member was restored. A
 /// peer without a comparable hash is asked for its status, which shows whether the same entries
-/// have led to other revisions there. Differences in users, leases and v2 keys are only logged.
+/// have led to other revisions there. Another auth revision counts like other keys, because
+/// members reject writes that carry a lower one. Differences in users, leases and v2 keys are only
+/// logged.
 ///
 /// Each member's hash counts as a vote. A database that was copied from a peer would only repeat
 /// that peer's vote, so it has no vote until it is confirmed. It is confirmed when it agrees with
@@ -28,7 +32,7 @@ package struct KeyComparison: CoordinatedProcedure {
     package typealias Outcome = Never
 
     private enum Phase {
-        case starting, sleeping, catchingUp, asking, confirming
+        case starting, sleeping, catchingUp, asking, askingEtcd, confirming
     }
 
     private static let choices: Logger.MetadataValue = """
@@ -36,6 +40,11 @@ package struct KeyComparison: CoordinatedProcedure {
         each member with --consistency=s. If the majority is right, stop each member that \
         differs, and run `etcd-swift recover --from peers --data-dir DIRECTORY` on it to replace \
         its keys; otherwise see troubleshooting.md#corruption-and-data-inconsistency
+        """
+    /// A member that rejoins may replay the Raft log, and would then differ again.
+    private static let choicesAfterDispute: Logger.MetadataValue = """
+        nothing is repaired automatically. Releases of etcd apply some entries differently, and \
+        further writes may reach only some members; follow migration.md#members-have-diverged now
         """
 
     package private(set) var wakeAt: Instant?
@@ -57,17 +66,34 @@ package struct KeyComparison: CoordinatedProcedure {
     private var comparedIndex = LogIndex(0)
     /// An upper bound for the index of the entry that has created the hashed revision.
     private var hashedIndex = LogIndex(0)
+    /// This member's auth revision at the compared entry, in the form of `ComparisonPoint.parts`.
+    private var authRevision: UInt32 = 0
+    /// The peers that run etcd and have yet to respond in this round. The first is being asked.
+    private var etcdPeers: ArraySlice<Member> = []
+    /// The revisions of the peers that run etcd, each read after it had applied `hashedIndex`.
+    private var revisions: [MemberID: PeerRevisions] = [:]
+    private var disputes: DisputeReview
+    private var hashBegan = Instant(nanoseconds: 0)
+    /// The longest time that this member has needed for its hash.
+    private var hashMilliseconds: UInt64 = 0
+    /// When a disputed entry has last begun a round.
+    private var lastDisputedRound: Instant?
+    private var differing: (keys: [MemberID], auth: [MemberID]) = ([], []) {
+        didSet { handler.status.differingMembers = Set(differing.keys + differing.auth).sorted() }
+    }
 
     package init(periodMilliseconds: UInt64, handler: RequestHandler, logger: Logger) {
         self.periodMilliseconds = periodMilliseconds
         self.handler = handler
         self.logger = logger
+        disputes = DisputeReview(handler: handler, logger: logger)
     }
 
     /// The longest time from startup or a received snapshot to the next round.
     private var pauseMilliseconds: UInt64 { min(periodMilliseconds, 5_000) }
     private var reader: StoreReader { handler.v3.reader }
     private var hasNewDatabase: Bool { reader.compactionHashes.replacements != snapshots }
+    private var currentAuthRevision: UInt32 { UInt32(truncatingIfNeeded: handler.v3.auth.revision) }
 
     package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Never> {
         switch (phase, event) {
@@ -81,40 +107,86 @@ package struct KeyComparison: CoordinatedProcedure {
                 phase = .asking
                 round = next
             }
+            hashBegan = now
             return .ask(next.begin(takeRequest(), now: now))
         case (.asking, _):
-            if round?.ownHash == nil { hashedIndex = handler.status.committed }
+            if round?.ownHash == nil { noteOwnHash(now) }
             if let query = round?.take(event, now: now) { return .ask(query) }
             guard round?.ownHash != nil else { return endRound(areEqual: false, now) }
-            phase = .confirming
-            return .ask(.replica(.barrier))
+            etcdPeers = handler.peers.etcdPeers(in: handler.members).map(\.member)[...]
+            revisions = [:]
+            return askNextEtcdPeer()
+        case (.askingEtcd, .response(let response)):
+            let peer = etcdPeers.removeFirst()
+            if case .revisions(let found) = response { revisions[peer.id] = found }
+            return askNextEtcdPeer()
         case (.confirming, .reply(.barrier)): return endRound(areEqual: judge(), now)
         default: return endRound(areEqual: false, now)
         }
     }
 
     private mutating func beginRoundIfDue(_ now: Instant) -> CoordinatorStep<Never> {
-        if handler.members.list.count == 1 { handler.status.differingMembers = [] }
+        if handler.members.list.count == 1 {
+            differing = ([], [])
+            disputes.endRound { _ in true }
+        }
         let isBegun = !hasNewDatabase && handler.v3.comparisons.latest?.index ?? 0 > comparedIndex
         let hasReturned =
             now >= absent.retryAt && absent.peers.contains { handler.peers.activeSince($0) != nil }
-        guard isBegun || now >= nextRound || hasNewDatabase || hasReturned,
+        // Any client of etcd can cause disputed entries. They must not make a member read its
+        // database for more than about a tenth of the time.
+        let earliest = lastDisputedRound?.advanced(byMilliseconds: 10 * hashMilliseconds) ?? now
+        let isDisputed = now >= earliest && disputes.hasNewDoubts
+        guard isBegun || now >= nextRound || hasNewDatabase || hasReturned || isDisputed,
             handler.members.list.count > 1,
             handler.status.leader != .none, handler.status.corruption == nil
         else { return sleep(now) }
-        if hasNewDatabase { retryMilliseconds = 0 }
+        if hasNewDatabase || isDisputed { retryMilliseconds = 0 }
         snapshots = reader.compactionHashes.replacements
         phase = .catchingUp
         wakeAt = nil
-        return .ask(.replica(isBegun ? .barrier : .beginComparison))
+        if isDisputed {
+            lastDisputedRound = now
+            disputes.takeNewEntries()
+        }
+        // A learner cannot propose, and among members of etcd nobody else begins a round.
+        let comparesAlone = handler.members.isLocalLearner && isBesideEtcd
+        let hasPoint = isBegun && usablePoint != nil
+        return .ask(.replica(hasPoint || comparesAlone ? .barrier : .beginComparison))
+    }
+
+    private var isBesideEtcd: Bool { !handler.peers.etcdPeers(in: handler.members).isEmpty }
+
+    /// The latest comparison point, unless it has been compared or precedes a disputed entry.
+    private var usablePoint: ComparisonPoint? {
+        guard let point = handler.v3.comparisons.latest, point.index > comparedIndex,
+            disputes.open.allSatisfy({ $0.entry.index < point.index })
+        else { return nil }
+        return point
     }
 
     private mutating func takeRequest() -> HashKVRequest {
-        guard let point = handler.v3.comparisons.latest else { return HashKVRequest() }
-        comparedIndex = point.index
+        let point = usablePoint
+        authRevision = point?.parts[ComparisonPoint.authRevisionPart] ?? currentAuthRevision
+        comparedIndex = (point ?? handler.v3.comparisons.latest)?.index ?? 0
+        guard let point else { return HashKVRequest() }
         let isCompacted = point.revision <= reader.compactRevision
         return HashKVRequest(
             revision: isCompacted ? 0 : point.revision, comparison: point.index.rawValue)
+    }
+
+    private mutating func noteOwnHash(_ now: Instant) {
+        hashedIndex = handler.status.committed
+        hashMilliseconds = max(hashMilliseconds, now.nanoseconds(since: hashBegan) / 1_000_000)
+    }
+
+    private mutating func askNextEtcdPeer() -> CoordinatorStep<Never> {
+        guard let peer = etcdPeers.first else {
+            phase = .confirming
+            return .ask(.replica(.barrier))
+        }
+        phase = .askingEtcd
+        return .ask(.peer(.revisions(of: peer, after: hashedIndex)))
     }
 
     private mutating func endRound(areEqual: Bool, _ now: Instant) -> CoordinatorStep<Never> {
@@ -130,15 +202,81 @@ package struct KeyComparison: CoordinatedProcedure {
 
     private mutating func sleep(_ now: Instant) -> CoordinatorStep<Never> {
         phase = .sleeping
-        wakeAt = now.advanced(byMilliseconds: pauseMilliseconds)
+        wakeAt = now.advanced(byMilliseconds: min(pauseMilliseconds, isBesideEtcd ? 1_000 : .max))
         return .wait
     }
 
     /// Reports the result of a round. Returns whether a majority has taken part and no member
     /// differs.
-    private func judge() -> Bool {
+    private mutating func judge() -> Bool {
         guard let round, let own = round.ownHash, !hasNewDatabase else { return false }
         reportOtherParts(own, round)
+        let authRevisions = authRevisions(in: round)
+        judgeAuthRevisions(authRevisions)
+        let keysAgree = judgeKeys(own, round)
+        disputes.endRound { [self] doubt in
+            switch doubt.entry.rule.subject {
+            case .keys:
+                differing.keys.contains { $0 == doubt.peer.id || $0 == handler.members.localID }
+                    || hasEqualKeys(after: doubt, own, round)
+            case .authRevision: authRevisions[doubt.peer.id] != nil
+            case .other: false
+            }
+        }
+        return keysAgree && differing.auth.isEmpty
+            && disputes.open.allSatisfy { $0.entry.rule.subject == .other }
+    }
+
+    /// Returns whether the round shows that a disputed entry has changed the keys of the peer in
+    /// the same way. An equal hash does so only if it covers a later revision, because the peer may
+    /// have written where this member has not.
+    private func hasEqualKeys(
+        after doubt: DisputeReview.Doubt, _ own: HashKVResponse, _ round: HashRound
+    ) -> Bool {
+        let hash = round.comparable.first { $0.peer.id == doubt.peer.id }?.hash.hash
+        if hash == own.hash, own.revision > doubt.entry.revision { return true }
+        return own.revision == reader.currentRevision
+            && own.revision == revisions[doubt.peer.id]?.keys
+    }
+
+    /// Returns the auth revisions of the members at the compared entry, as far as they are known.
+    /// etcd tells only its latest one, which is of use if this member's has not changed meanwhile.
+    private func authRevisions(in round: HashRound) -> [MemberID: UInt32] {
+        var found = [handler.members.localID: authRevision]
+        for (peer, hash) in round.responses {
+            found[peer.id] = hash.parts[ComparisonPoint.authRevisionPart]
+        }
+        guard authRevision == currentAuthRevision else { return found }
+        for (peer, latest) in revisions {
+            found[peer] = latest.auth.map { UInt32(truncatingIfNeeded: $0) }
+        }
+        return found
+    }
+
+    private mutating func judgeAuthRevisions(_ found: [MemberID: UInt32]) {
+        let members = handler.members.list
+        var comparison = HashComparison<MemberID>(voters: members.count { !$0.isLearner })
+        var values: [String] = []
+        for member in members {
+            guard let value = found[member.id] else { continue }
+            comparison.add(member.id, isLearner: member.isLearner, .hash(value))
+            values.append("\(member.name)=\(value)")
+        }
+        switch comparison.result {
+        case .equal:
+            // A member that could not be compared this time may still differ.
+            let open = members.map(\.id).filter { found[$0] == nil }
+            if comparison.hasMajority { differing.auth.removeAll { !open.contains($0) } }
+            return
+        case .undecided: differing.auth = found.keys.sorted()
+        case .differ(let wrong): differing.auth = wrong
+        }
+        report(
+            differing.auth, "the auth revisions differ",
+            ["auth-revisions": "\(values.joined(separator: ","))"])
+    }
+
+    private mutating func judgeKeys(_ own: HashKVResponse, _ round: HashRound) -> Bool {
         let localID = handler.members.localID
         let comparison = compare(own, round, abstaining: round.copies)
         switch comparison.result {
@@ -148,15 +286,17 @@ package struct KeyComparison: CoordinatedProcedure {
             if comparison.hasMajority || all.isUnanimous { handler.v3.confirmCopy() }
             // A member that could not be compared this time may still differ.
             let open = Set(round.peers.map(\.id)).subtracting(round.comparable.map(\.peer.id))
-            handler.status.differingMembers.removeAll { !open.contains($0) }
+            differing.keys.removeAll { !open.contains($0) }
             logger.info(
                 "the keys agree with those of the majority",
                 metadata: ["revision": "\(own.revision)"])
-            return handler.status.differingMembers.isEmpty
+            return differing.keys.isEmpty
         case .undecided:
             let compared =
                 [localID] + round.comparable.map(\.peer.id) + round.statuses.map(\.peer.id)
-            report(compared.sorted(), "no majority shows which member is right", at: own.revision)
+                + revisions.keys
+            report(
+                Set(compared).sorted(), "no majority shows which member is right", at: own.revision)
         case .differ(let wrong) where wrong.contains(localID):
             report(wrong, "this member differs from the majority", at: own.revision)
         case .differ(let wrong):
@@ -166,19 +306,23 @@ package struct KeyComparison: CoordinatedProcedure {
         return false
     }
 
-    private func report(_ differing: [MemberID], _ summary: String, at revision: Int64) {
-        handler.status.differingMembers = differing
-        let names = differing.compactMap { handler.members.member($0)?.name }
-        logger.error(
-            "found data inconsistency; \(summary)",
-            metadata: [
-                "member-ids": "\(differing)", "members": "\(names.joined(separator: ","))",
-                "revision": "\(revision)", "recommended": Self.choices,
-            ])
+    private mutating func report(_ wrong: [MemberID], _ summary: String, at revision: Int64) {
+        differing.keys = wrong
+        report(wrong, summary, ["revision": "\(revision)"])
+    }
+
+    private func report(_ wrong: [MemberID], _ summary: String, _ details: Logger.Metadata) {
+        let names = wrong.compactMap { handler.members.member($0)?.name }
+        let mayBeDisputed = isBesideEtcd || !handler.v3.disputes.latest.isEmpty
+        var metadata = details
+        metadata["member-ids"] = "\(wrong)"
+        metadata["members"] = "\(names.joined(separator: ","))"
+        metadata["recommended"] = mayBeDisputed ? Self.choicesAfterDispute : Self.choices
+        logger.error("found data inconsistency; \(summary)", metadata: metadata)
     }
 
     private func reportOtherParts(_ own: HashKVResponse, _ round: HashRound) {
-        for name in own.parts.keys.sorted() {
+        for name in own.parts.keys.sorted() where name != ComparisonPoint.authRevisionPart {
             var metadata: Logger.Metadata = ["part": "\(name)", "index": "\(comparedIndex)"]
             switch round.comparison(ofPart: name).result {
             case .equal: continue
@@ -199,7 +343,8 @@ package struct KeyComparison: CoordinatedProcedure {
         // A peer with the same hash but a later revision was restored without this member. It may
         // only have started from the same keys.
         let ahead = comparable.filter {
-            $0.hash.hash == own.hash && $0.hash.revision > reader.currentRevision
+            let revision = max($0.hash.revision, revisions[$0.peer.id]?.keys ?? 0)
+            return $0.hash.hash == own.hash && revision > reader.currentRevision
         }.map(\.peer)
         var comparison = round.comparison(
             with: comparable.filter { !ahead.contains($0.peer) }, abstaining: abstaining)
@@ -207,12 +352,15 @@ package struct KeyComparison: CoordinatedProcedure {
             let hasNoVote = peer.isLearner || abstaining.contains(peer.id)
             comparison.add(peer.id, isLearner: hasNoVote, .ahead)
         }
-        for (peer, status) in round.statuses {
-            let revision = status.header?.revision ?? 0
+        for peer in round.peers where !comparable.contains(where: { $0.peer.id == peer.id }) {
+            let status = round.statuses.first { $0.peer.id == peer.id }?.status
+            guard let revision = status?.header?.revision ?? revisions[peer.id]?.keys,
+                let applied = status?.raftAppliedIndex ?? revisions[peer.id]?.applied.rawValue
+            else { continue }
             let hasNoVote = peer.isLearner || abstaining.contains(peer.id)
             if revision > reader.currentRevision {
                 comparison.add(peer.id, isLearner: hasNoVote, .ahead)
-            } else if revision < own.revision, status.raftAppliedIndex >= hashedIndex.rawValue {
+            } else if revision < own.revision, applied >= hashedIndex.rawValue {
                 comparison.add(peer.id, isLearner: hasNoVote, .behind)
             }
         }

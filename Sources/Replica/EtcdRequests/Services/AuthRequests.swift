@@ -66,6 +66,8 @@ package final class AuthRequests: Sendable {
         }
         passwords.hash(request.password, for: requester, address: address) { [self] hash in
             var request = request
+            // Without options, etcd 3.4.0 to 3.4.3 would store no password.
+            request.options = UserAddOptions()
             request.password = passwordForLog(request.password)
             request.hashedPassword = hash
             proposeOrReply(.authUserAdd(request), context, address)
@@ -83,7 +85,7 @@ package final class AuthRequests: Sendable {
         _ request: AuthUserChangePasswordRequest, context: CallContext,
         for requester: PasswordRequester, address: ReplyAddress
     ) {
-        let present = v3.auth.passwordHash(of: request.name) ?? .empty
+        let present = v3.auth.user(request.name)?.password ?? .empty
         @Sendable func change(to hash: String, _ password: String?) {
             // Check the permission here, because the apply role never sees this request.
             if !present.isEmpty, hash == PasswordHash.base64(present),
@@ -140,8 +142,7 @@ package final class AuthRequests: Sendable {
     /// on, a token contains the index of the entry before the Authenticate request. etcd-swift
     /// accepts both formats.
     private func forPeers(_ applied: AuthenticateResponse) -> AuthenticateResponse {
-        let etcds = replica.members.list.filter { peers.lineage(of: $0.id) == nil }
-        guard let oldest = etcds.compactMap({ peers.release(of: $0.id) }).min(),
+        guard let oldest = peers.etcdPeers(in: replica.members).map(\.release).min(),
             oldest >= SemanticVersion(major: 3, minor: 5, patch: 3),
             let index = AuthStore.position(ofToken: applied.token)
         else { return applied }

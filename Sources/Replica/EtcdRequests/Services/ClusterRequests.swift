@@ -31,8 +31,10 @@ package final class ClusterRequests: Sendable {
         -> Result<RequestID, ServerError>
     {
         if let rejection = reconfigurationError(adding: member) { return .failure(rejection) }
+        // etcd before 3.6 allows one learner, whatever limit the entry names.
+        let hasFixedLimit = peers.etcdPeers(in: members).contains { $0.release < .etcd36 }
         let context = ConfChangeContext.additionJSON(
-            of: member, maxLearners: replica.configuration.maxLearners)
+            of: member, maxLearners: hasFixedLimit ? 1 : replica.configuration.maxLearners)
         return proposer.proposeConfChange(
             member.isLearner ? .addLearnerNode : .addNode, of: member.id,
             context: Bytes(context), address: address)
@@ -60,7 +62,9 @@ package final class ClusterRequests: Sendable {
     package func updateMember(_ member: MemberID, peerURLs: [String], address: ReplyAddress)
         -> Result<RequestID, ServerError>
     {
-        let context = Bytes(Member(id: member, peerURLs: peerURLs).json())
+        // Older releases of etcd overwrite the role of the member with the one in the entry.
+        let isLearner = members.member(member)?.isLearner == true
+        let context = Bytes(Member(id: member, peerURLs: peerURLs, isLearner: isLearner).json())
         return proposer.proposeConfChange(
             .updateNode, of: member, context: context, address: address)
     }

@@ -86,20 +86,13 @@ package final class KVRequests: Sendable {
         return proposer.propose(.txn(request), context, address()).map { .proposed($0) }
     }
 
-    /// Returns whether `rangeRevisionError` must be called before the transaction is proposed.
-    ///
-    /// A member that runs etcd before 3.7 checks the revisions of a transaction's ranges only if it
-    /// has proposed the transaction, and otherwise applies the writes without that check. So if
-    /// this member proposed a transaction and rejected it only when applying it, the keys of the
-    /// members would differ.
-    package func mustCheckRanges(_ request: TxnRequest) -> Bool {
-        RequestChecks.hasRangeRevisions(request) && !RequestChecks.isReadOnly(request)
-            && (replica.members.clusterRelease ?? .etcd35) < .etcd37
-    }
-
     /// Returns an error if a range of the transaction has a compacted or future revision. Call it
     /// when a linearizable read is permitted.
+    ///
+    /// A member that runs etcd before 3.7 makes this check only if it has proposed the transaction,
+    /// and otherwise applies the writes (`DisputedRule.transactionRange`).
     package func rangeRevisionError(_ request: TxnRequest, context: CallContext) -> ServerError? {
+        guard TxnTraits(request).hasRangeRevision else { return nil }
         if let rejection = access.rejection(context, { $0.rejection(of: request) }) {
             return rejection
         }

@@ -81,19 +81,6 @@ package struct RequestChecks {
         return request.success.allSatisfy(isRead) && request.failure.allSatisfy(isRead)
     }
 
-    /// Whether a range in either branch, nested transactions included, has a revision.
-    static func hasRangeRevisions(_ request: TxnRequest) -> Bool {
-        func hasRevision(_ operation: RequestOp) -> Bool {
-            switch operation.request {
-            case .range(let range): range.revision != 0
-            case .txn(let inner): hasRangeRevisions(inner)
-            case .put, .deleteRange, nil: false
-            }
-        }
-        return request.success.contains(where: hasRevision)
-            || request.failure.contains(where: hasRevision)
-    }
-
     /// Whether all ranges are serializable, so that local data suffices.
     package static func isSerializable(_ request: TxnRequest) -> Bool {
         func isLocal(_ operation: RequestOp) -> Bool {

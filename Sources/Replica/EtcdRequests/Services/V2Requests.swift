@@ -46,6 +46,11 @@ package final class V2Requests: Sendable {
     {
         if let error = writeError { return .failure(error) }
         guard hasRoom(for: request) else { return .failure(.databaseSpaceExceeded) }
+        if v2State.updatesDirectory(request),
+            let error = proposer.disputes.rejection(of: .directoryUpdate)
+        {
+            return .failure(error)
+        }
         let id = proposer.makeID()
         let release = members.clusterRelease
         var request = request

@@ -87,6 +87,7 @@ extension Applier {
             }
             return
         }
+        if v2State.updatesDirectory(request) { v3.note(.directoryUpdate, at: index) }
         let result: Result<V2Event, V2Error>
         var rejection: V2Error?
         do throws(V2Error) {

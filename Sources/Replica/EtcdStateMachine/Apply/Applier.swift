@@ -347,6 +347,7 @@ package struct Applier {
         case .updateNode:
             members.update { $0.setPeerURLs(context?.member.peerURLs ?? [], of: change.node) }
             guard let updated = members.member(change.node) else { return nil }
+            if updated.isLearner != context?.member.isLearner { v3.note(.learnerUpdate, at: index) }
             try updateRecords(at: index) {
                 try ClusterRecords.update(updated, in: v2State, now: now.wall)
             }

@@ -11,10 +11,18 @@ extension V3Applier {
     // MARK: permissions
 
     /// Returns an error if the sender is not permitted to do this.
-    func rejection(of kind: InternalRaftRequest.Kind) -> ServerError? {
+    func rejection(of kind: InternalRaftRequest.Kind) -> AuthError? {
         guard v3State.auth.isEnabled else { return nil }
         let checks = PermissionChecks(auth: v3State.auth, lessor: v3State.lessor, info: sender)
-        return checks.rejection(of: kind, in: v3State.settings.serverVersion).map { .auth($0) }
+        return checks.rejection(of: kind, in: v3State.settings.serverVersion)
+    }
+
+    /// Whether the member that has proposed the request had counted more changes of users and roles
+    /// than this one. The revision in a signed token proves nothing: any issuer may have chosen it.
+    var hasLaterAuthRevision: Bool {
+        guard sender.revision > v3State.auth.revision else { return false }
+        if case .signed = v3State.auth.tokens { return false }
+        return true
     }
 
     // MARK: users and roles

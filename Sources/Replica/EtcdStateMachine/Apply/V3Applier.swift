@@ -38,11 +38,25 @@ struct V3Applier {
     /// Whether this member has proposed the request by itself, and not for a client.
     let isInternal: Bool
 
+    /// Applies a request, and notes it if a release of etcd may apply it in another way.
     func apply(_ kind: InternalRaftRequest.Kind) -> Response {
-        if let rejection = rejection(of: kind) { return .now(.failure(rejection)) }
-        return switch kind {
+        let denial = rejection(of: kind)
+        let dispute = DisputeCheck(v3State.views, sender: sender).dispute(of: kind, denial: denial)
+        if hasLaterAuthRevision { v3State.note(.laterAuthRevision, at: index) }
+        let response = denial.map { .now(.failure(.auth($0))) } ?? execute(kind)
+        if let dispute { v3State.note(dispute.rule, at: index) }
+        if case .now(.failure(let error)) = response,
+            let rule = DisputeCheck.rule(of: kind, failedWith: error)
+        {
+            v3State.note(rule, at: index)
+        }
+        return response
+    }
+
+    private func execute(_ kind: InternalRaftRequest.Kind) -> Response {
+        switch kind {
         case .put(let request): perform(cost: BackendQuota.cost(request)) { try put(request) }
-        case .txn(let request): perform(cost: BackendQuota.cost(request)) { try txn(request) }
+        case .txn(let request): perform(cost: cost(of: request)) { try txn(request) }
         case .deleteRange(let request): perform { try deleteRange(request) }
         case .range(let request): perform { try range(request) }
         case .compaction(let request): compact(request)
@@ -56,18 +70,26 @@ struct V3Applier {
         }
     }
 
+    /// Returns the cost of a transaction. Below cluster version 3.7, one whose puts are all nested
+    /// is free, because nearly all those releases of etcd execute it despite the NOSPACE alarm.
+    /// Members of etcd-swift count these puts before they propose them.
+    private func cost(of request: TxnRequest) -> Int {
+        BackendQuota.hasOuterPut(request) || members.clusterRelease ?? .etcd35 >= .etcd37
+            ? BackendQuota.cost(request) : 0
+    }
+
     /// Executes a request for keys or leases, unless an alarm forbids it. A request that exceeds
     /// this member's quota still takes effect, so that all members keep the same state. But this
     /// member responds with an error, and raises the NOSPACE alarm.
     ///
-    /// - Parameter cost: the bytes that the request adds; `nil` if the quota does not apply.
-    private func perform(cost: Int? = nil, _ body: () throws -> V3Result) -> Response {
+    /// - Parameter cost: the bytes that the request adds. The quota does not apply if it adds none.
+    private func perform(cost: Int = 0, _ body: () throws -> V3Result) -> Response {
         if v3State.alarms.isCorrupt { return .now(.failure(.corrupt)) }
-        if cost ?? 0 > 0, v3State.alarms.isOutOfSpace {
+        if cost > 0, v3State.alarms.isOutOfSpace {
             return .now(.failure(.databaseSpaceExceeded))
         }
         let inUse = v3State.views.backend.inUseBytes
-        let fits = cost.map { v3State.views.quota.admits(cost: $0, inUse: inUse) } ?? true
+        let fits = cost == 0 || v3State.views.quota.admits(cost: cost, inUse: inUse)
         defer { v3State.publishEvents() }
         do {
             let result = try body()

@@ -132,6 +132,9 @@ extension V3ReadState {
             "etcd_debugging_auth_revision", "The current revision of auth store.",
             Double(auth.revision))
         text.gauge(
+            "etcd_swift_auth_enabled", "1 while authentication is enabled for the v3 API.",
+            auth.isEnabled ? 1 : 0)
+        text.gauge(
             "etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.",
             Double(quota.setting))
     }

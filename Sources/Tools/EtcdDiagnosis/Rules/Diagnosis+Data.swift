@@ -46,9 +46,9 @@ extension Diagnosis {
         return "\(title) may have different keys from the other members"
     }
 
-    /// Reports members whose keys differ at the same revision. The console and large databases
-    /// provide no hashes; in that case the rule reports the result of the members' own periodic
-    /// comparison.
+    /// Reports members whose keys differ at the same revision, or whose revisions differ after the
+    /// same entries. The console and large databases provide no hashes; in that case the rule
+    /// reports the result of the members' own comparison.
     static let contents: Rule = { measured in
         let found = comparisons(measured).compactMap { group, result -> Finding? in
             let evidence =
@@ -56,17 +56,53 @@ extension Diagnosis {
                 + group.map { "\($0.title) \($0.hash?.hash ?? 0)" }.joined(separator: ", ")
             switch result {
             case .equal: return nil
-            case .differ(let wrong): return difference(of: wrong, evidence, measured)
-            case .undecided: return difference(of: [], evidence, measured)
+            case .differ(let wrong): return difference(of: wrong, "keys", evidence, measured)
+            case .undecided: return difference(of: [], "keys", evidence, measured)
             }
         }
+        if !found.isEmpty { return found }
+        if let finding = difference(in: "etcd_debugging_mvcc_current_revision", "keys", measured)
+            ?? difference(in: "etcd_debugging_auth_revision", "auth revisions", measured)
+        {
+            return [finding]
+        }
         let reported = measured.members.compactMap(\.metrics?.latest.differingMembers)
-        guard found.isEmpty, let ids = reported.first(where: { !$0.isEmpty }) else { return found }
+        guard let ids = reported.first(where: { !$0.isEmpty }) else { return [] }
         let voters = measured.members.filter { !$0.isLearner }
         let hasMajority = 2 * voters.count { !ids.contains($0.id) } > voters.count
         let evidence =
             "etcd_swift_hash_mismatch is 1 for \(ids.map(measured.title).joined(separator: ", "))"
-        return [difference(of: hasMajority ? ids : [], evidence, measured)]
+        return [
+            difference(of: hasMajority ? ids : [], "keys or auth revisions", evidence, measured)
+        ]
+    }
+
+    /// Compares a revision among the members at which it has stayed the same between the two
+    /// readings, although they have applied all entries that were committed at the first one.
+    private static func difference(in metric: String, _ subject: String, _ measured: Measurements)
+        -> Finding?
+    {
+        let committed = measured.members.compactMap {
+            $0.metrics?.earlier["etcd_server_proposals_committed_total"]
+        }.max()
+        var comparison = HashComparison<UInt64>(voters: measured.members.count { !$0.isLearner })
+        var values: [String] = []
+        for member in measured.members {
+            guard let committed, let metrics = member.metrics, let value = metrics.latest[metric],
+                value == metrics.earlier[metric],
+                metrics.latest["etcd_server_proposals_applied_total"] ?? 0 >= committed
+            else { continue }
+            comparison.add(
+                member.id, isLearner: member.isLearner,
+                .hash(UInt32(truncatingIfNeeded: Int(value))))
+            values.append("\(member.title) \(Int(value))")
+        }
+        let evidence = "after the same entries, \(metric) is " + values.joined(separator: ", ")
+        switch comparison.result {
+        case .equal: return nil
+        case .differ(let wrong): return difference(of: wrong, subject, evidence, measured)
+        case .undecided: return difference(of: [], subject, evidence, measured)
+        }
     }
 
     /// Returns the finding of a data inconsistency.
@@ -74,14 +110,23 @@ extension Diagnosis {
     /// - Parameter minority: the members that differ from the majority; empty if no majority
     ///   agrees.
     private static func difference(
-        of minority: [UInt64], _ evidence: String, _ measured: Measurements
+        of minority: [UInt64], _ subject: String, _ evidence: String, _ measured: Measurements
     ) -> Finding {
         let titles = minority.map(measured.title).joined(separator: ", ")
-        return Finding(
-            .problem, "contents-differ",
+        let summary =
             minority.isEmpty
-                ? "members have different keys, and no majority agrees"
-                : "the keys of \(titles) differ from those of the majority", evidence: evidence,
+            ? "members have different \(subject), and no majority agrees"
+            : "the \(subject) of \(titles) differ from those of the majority"
+        // A member that rejoins may replay an entry on which the two programs disagree.
+        if Set(measured.responding.map(\.runsEtcd)).count > 1 {
+            return Finding(
+                .problem, "contents-differ", summary, evidence: evidence,
+                step: "further writes may reach only some members; follow "
+                    + "migration.md#members-have-diverged now",
+                next: .client("endpoint hashkv --cluster"))
+        }
+        return Finding(
+            .problem, "contents-differ", summary, evidence: evidence,
             step: "read your keys from each member with --consistency=s, because the "
                 + "majority may be wrong. The commands below need stopped members, and "
                 + "discard the keys of one side; first see "

@@ -16,7 +16,8 @@ enum Diagnosis {
         backupRecipients,
         backupStore,
         failures, descriptors, slowWatchers, readOnlyV2Keys, auditLog, uncompared, heldVersion,
-        tlsFiles, repairs, repairLogins, otherLineages, gaps,
+        tlsFiles, repairs, repairLogins, otherLineages, olderPermissionChecks, unverifiedEntries,
+        gaps,
     ]
 
     /// Returns all findings, the most severe first.

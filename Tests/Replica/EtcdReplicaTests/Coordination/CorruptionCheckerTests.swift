@@ -19,13 +19,14 @@ import Testing
 @testable import EtcdStateMachine
 
 /// Gives a procedure the hashes of the test, and records its queries.
-private struct ScriptedHashes {
+struct ScriptedHashes {
     /// Each is returned after ten seconds, the last one repeatedly; none for an error.
     var own: [HashKVResponse]
     /// The responses of peers; missing ones are errors.
     let others: [MemberID: HashKVResponse]
     var barriers = [Reply.barrier, .barrier]
     var statuses: [MemberID: StatusResponse] = [:]
+    var revisions: [MemberID: PeerRevisions] = [:]
     var requested: [MemberID] = []
     var timeouts: [UInt64] = []
     var now = ManualClock.start.monotonic
@@ -50,6 +51,8 @@ private struct ScriptedHashes {
                 event = .response(others[member.id].map { .hash($0) } ?? .failed(.timeout))
             case .ask(.peer(.status(let member))):
                 event = .response(statuses[member.id].map { .status($0) } ?? .failed(.timeout))
+            case .ask(.peer(.revisions(let member, _))):
+                event = .response(revisions[member.id].map { .revisions($0) } ?? .failed(.timeout))
             case .ask(.peer): preconditionFailure("a query for something else than a hash")
             }
         }
@@ -362,11 +365,12 @@ struct CorruptionCheckerTests {
                 expiration: nil,
                 now: ManualClock.start.wall)
         }
+        try fixture.v3.auth.addRole("r", in: fixture.v3.backend)
         views.comparisons.add(ComparisonPoint(at: 7, fixture.v3, v2State))
         let first = try parts(ofComparison: 5)
         #expect(try parts(ofComparison: 5) == first && reads == 1)
         let second = try parts(ofComparison: 7)
-        #expect(reads == 2 && second.count == 3 && second.allSatisfy { first[$0.key] != $0.value })
+        #expect(reads == 2 && second.count == 4 && second.allSatisfy { first[$0.key] != $0.value })
         #expect(try parts(ofComparison: 0).isEmpty && reads == 3)
     }
 

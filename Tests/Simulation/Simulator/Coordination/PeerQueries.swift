@@ -20,7 +20,7 @@ extension SimulatedCluster {
             case .hash(let peer, _, let timeout), .version(let peer, let timeout),
                 .leaseTimes(let peer, _, let timeout):
                 (peer.peerURLs, timeout)
-            case .status(let peer): (peer.peerURLs, UInt64(1_000))
+            case .status(let peer), .revisions(let peer, _): (peer.peerURLs, UInt64(1_000))
             }
         var isOpen = true
         let finish: Respond = { response in
@@ -111,6 +111,7 @@ extension SimulatedCluster {
                 try respond(.failed(error))
             }
         case .status: try respond(.status(process.handler.maintenance.statusResponse()))
+        case .revisions: throw Violation(description: "no simulated peer reports a release of etcd")
         case .version: try respond(.version(member.release.version))
         }
     }
