@@ -46,7 +46,7 @@ struct EtcdLogHandler: LogHandler {
             line += Array("{\"level\":\"\(levelText(event.level))\",\"ts\":\"\(time)\"".utf8)
             if !name.isEmpty { line += Array(",\"logger\":\"\(name)\"".utf8) }
             line += Array(",\"caller\":\"\(caller)\",\"msg\":".utf8)
-            JSONValue.writeString(Bytes(text), into: &line)
+            EtcdLogHandler.write(text: text, into: &line)
             if !fields.isEmpty { line.append(UInt8(ascii: ",")) }
             EtcdLogHandler.write(fields, into: &line)
             line.append(UInt8(ascii: "}"))
@@ -86,8 +86,22 @@ struct EtcdLogHandler: LogHandler {
             line.append(UInt8(ascii: "]"))
         case .stringConvertible(let value) where value is any BinaryInteger || value is Bool:
             line += Array("\(value)".utf8)
-        default: JSONValue.writeString(Bytes(Secrets.hidden(in: "\(value)")), into: &line)
+        default: write(text: Secrets.hidden(in: "\(value)"), into: &line)
         }
+    }
+
+    /// Writes a JSON string. As in etcd's log, `&`, `<` and `>` are not escaped, so that an
+    /// operator can copy a command.
+    private static func write(text: String, into line: inout [UInt8]) {
+        var rest = text.utf8[...]
+        line.append(UInt8(ascii: "\""))
+        while let plain = rest.firstIndex(where: "&<>".utf8.contains) {
+            line.appendEscaped(Bytes(Array(rest[..<plain])))
+            line.append(rest[plain])
+            rest = rest[plain...].dropFirst()
+        }
+        line.appendEscaped(Bytes(Array(rest)))
+        line.append(UInt8(ascii: "\""))
     }
 
     private func levelText(_ level: Logger.Level) -> String {

@@ -371,7 +371,7 @@ package final class LocalMember: Sendable {
             let unverified = replica.v3.disputes.unverified.withLock { $0 }
             text.family(
                 "etcd_swift_unverified_entry",
-                "1 for each peer that may have applied an entry differently, and cannot be compared.",
+                "1 for each peer that may have diverged, and cannot be compared.",
                 type: "gauge",
                 unverified.map { ("member_id=\"\($0.peer)\",entry=\"\($0.rule.rawValue)\"", 1) })
         }

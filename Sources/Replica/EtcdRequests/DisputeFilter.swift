@@ -77,6 +77,22 @@ package final class DisputeFilter: Sendable {
             && (v3.alarms.isOutOfSpace || peer(concernedBy: .nestedPutWithoutSpace) != nil)
     }
 
+    /// Returns a transaction with the same effect and response, which all members reject if users
+    /// or roles change before it is applied.
+    ///
+    /// Older releases check the auth revision only for comparisons and writes at the top level.
+    /// Without comparisons, the failure branch is never executed, so it can repeat a nested write.
+    func guarded(_ request: TxnRequest) -> TxnRequest {
+        guard request.compare.isEmpty, case let traits = TxnTraits(request), traits.isNested,
+            peer(concernedBy: .transactionPermission) != nil
+        else { return request }
+        let put = traits.sample.putKey.map { RequestOp.Request.put(PutRequest(key: $0)) }
+        var request = request
+        request.failure.append(
+            RequestOp(request: put ?? traits.sample.delete.map { .deleteRange($0) }))
+        return request
+    }
+
     private func peer(concernedBy rule: DisputedRule) -> (member: Member, release: SemanticVersion)?
     {
         peers.etcdPeers(in: replica.members).first { rule.concerns($0.release) }

@@ -149,6 +149,8 @@ package final class V3State {
     package var holdsCommits = false
     /// Observes the changes of each entry; `nil` without an archive.
     var effects: EffectHash?
+    /// The peers whose last request had an old auth revision, by the low 16 bits of their IDs.
+    var staleProposers: Set<UInt64> = []
     private let mark: AppliedMark
     /// The lineage of this state. Other threads read it from `views`.
     package var lineage = Lineage() {

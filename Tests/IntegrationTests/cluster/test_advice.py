@@ -156,6 +156,7 @@ def misplaced(member):
     before = segments()
     advice = refusal(member)
     assert json.loads(member.log_tail(1))["situation"] == "missing-files"
+    assert advice.partition("run: ")[2] in member.log_tail(1), "the command cannot be copied from the log"
     tools_agree(member, advice, *member.flags)
     report = harness.run([harness.OURS, "check", "--data-dir", member.data_dir, *member.flags])
     assert report.returncode == 1 and "misplaced: " in report.stdout and "corrupt" not in report.stdout

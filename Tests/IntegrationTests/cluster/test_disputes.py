@@ -3,6 +3,7 @@ diverge. Through etcd, they never do so in silence.
 
 ETCD_SWIFT_DISPUTE_REQUESTS sets the number of random requests for each release."""
 
+import concurrent.futures
 import json
 import os
 import random
@@ -180,6 +181,18 @@ def test_peers_whose_client_port_is_out_of_reach(closing):
     wait_for_log(mixed.ours, "cannot verify that a member of etcd has applied an entry in the same way")
     code, findings = mixed.diagnose()
     assert code == 1 and "a permission for an empty key range" in findings["unverified-entry"]["evidence"]
+
+
+@pytest.mark.long
+def test_nested_puts_during_changes_of_roles(closing):
+    mixed = closing(MixedCluster(ETCD34)).start()
+    write = ("alice", "Txn", {"success": [nested(put("a"))]})
+    requests = [write if number % 10 else ("root", "RoleAdd", {"name": f"r{number}"}) for number in range(300)]
+    for request in requests[:2]:
+        done(mixed.call(mixed.ours, *request))
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        assert any([answer.ok for answer in pool.map(lambda request: mixed.call(mixed.ours, *request), requests)])
+    assert mixed.agree()
 
 
 @pytest.mark.long

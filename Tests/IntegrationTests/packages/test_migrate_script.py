@@ -252,6 +252,9 @@ def test_check_permits_writes(start, migrate, is_compacted):
 def test_check_finds(start, migrate, tmp_path, fault):
     member = start()
     assert member.request("PUT", "/v2/keys/key?value=v2").status == 201
+    if fault == "older copy":
+        # The copy matches the record of a postponed migration.
+        assert migrate("record", member).returncode == 0
     member.terminate()
     shutil.copytree(member.data_dir, tmp_path / "copy")
     member.start().wait_ready()

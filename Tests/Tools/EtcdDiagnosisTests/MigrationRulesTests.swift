@@ -47,6 +47,19 @@ struct MigrationRulesTests {
                 == warnings)
     }
 
+    @Test("the revision of etcd 3.3 comes from its responses", arguments: [5_000: 0, 4_999: 1])
+    func withoutMetric(revision: Int, problems: Int) {
+        var measured = Measurements.healthy()
+        let page = "etcd_server_proposals_committed_total 5\netcd_server_proposals_applied_total 5"
+        measured.members[2].status?.header?.revision = Int64(revision)
+        for place in 0..<3 {
+            measured.setMetrics(place, page, earlier: page)
+            let header = measured.members[place].status?.header
+            measured.members[place].hash?.header = header
+        }
+        #expect(Diagnosis.contents(measured).count == problems)
+    }
+
     @Test("an unverified entry is a problem while its member exists", arguments: [3: 1, 4: 0])
     func unverified(member: Int, problems: Int) {
         var measured = Measurements.healthy()

@@ -17,13 +17,22 @@ struct DisputeReview: Sendable {
         let release: SemanticVersion
     }
 
+    /// What a round has shown about a doubt.
+    enum Evidence {
+        case missing
+        /// The members seem to agree. That ends the report of the doubt, but not the retries.
+        case partial
+        /// The members agree, or their difference is reported.
+        case conclusive
+    }
+
     private let handler: RequestHandler
     private let logger: Logger
     /// The disputed entries as of the last `takeNewEntries`.
     private var examined: [DisputedEntry] = []
     /// For each peer, those of them after which it has been compared.
     private var verified: [MemberID: [DisputedEntry]] = [:]
-    /// The doubts that the last round has left open.
+    /// The doubts for which the last round had no evidence.
     private var inconclusive: [Doubt] = []
 
     init(handler: RequestHandler, logger: Logger) {
@@ -31,8 +40,8 @@ struct DisputeReview: Sendable {
         self.logger = logger
     }
 
-    /// Whether an entry since the last `takeNewEntries` needs a round. A rule whose effect cannot be
-    /// compared needs only one, which reports it.
+    /// Whether an entry since the last `takeNewEntries` needs a round. A rule whose effect cannot
+    /// be compared needs only one, which reports it.
     var hasNewDoubts: Bool {
         doubts(handler.v3.disputes.latest).map(\.entry).contains { entry in
             !examined.contains {
@@ -41,8 +50,11 @@ struct DisputeReview: Sendable {
         }
     }
 
-    /// The doubts about the taken entries that no round has resolved.
-    var open: [Doubt] { doubts(examined) }
+    /// The doubts about the taken entries that are neither resolved nor withdrawn.
+    var open: [Doubt] {
+        let rules = handler.v3.disputes.latest.map(\.rule)
+        return doubts(examined.filter { rules.contains($0.rule) })
+    }
 
     private func doubts(_ entries: [DisputedEntry]) -> [Doubt] {
         handler.peers.etcdPeers(in: handler.members).flatMap { peer, release in
@@ -63,15 +75,17 @@ struct DisputeReview: Sendable {
         verified = verified.mapValues { $0.filter(latest.contains) }
     }
 
-    /// Resolves the doubts that a round has evidence for, and reports those that two rounds have left
-    /// open: a concurrent write can make one round inconclusive. A peer that is down is not
+    /// Resolves the doubts that a round has evidence for, and reports those that two rounds have
+    /// left open: a concurrent write can make one round inconclusive. A peer that is down is not
     /// reported, because it is compared when it returns.
-    mutating func endRound(hasEvidence: (Doubt) -> Bool) {
-        for doubt in open where hasEvidence(doubt) {
+    mutating func endRound(evidence: (Doubt) -> Evidence) {
+        for doubt in open where evidence(doubt) == .conclusive {
             verified[doubt.peer.id, default: []].append(doubt.entry)
         }
         let earlier = inconclusive
-        inconclusive = open.filter { handler.peers.activeSince($0.peer.id) != nil }
+        inconclusive = open.filter {
+            evidence($0) == .missing && handler.peers.activeSince($0.peer.id) != nil
+        }
         let remaining = inconclusive.filter { doubt in
             doubt.entry.rule.subject == .other
                 || earlier.contains {

@@ -128,7 +128,7 @@ package struct KeyComparison: CoordinatedProcedure {
     private mutating func beginRoundIfDue(_ now: Instant) -> CoordinatorStep<Never> {
         if handler.members.list.count == 1 {
             differing = ([], [])
-            disputes.endRound { _ in true }
+            disputes.endRound { _ in .conclusive }
         }
         let isBegun = !hasNewDatabase && handler.v3.comparisons.latest?.index ?? 0 > comparedIndex
         let hasReturned =
@@ -216,27 +216,32 @@ package struct KeyComparison: CoordinatedProcedure {
         let keysAgree = judgeKeys(own, round)
         disputes.endRound { [self] doubt in
             switch doubt.entry.rule.subject {
-            case .keys:
-                differing.keys.contains { $0 == doubt.peer.id || $0 == handler.members.localID }
-                    || hasEqualKeys(after: doubt, own, round)
-            case .authRevision: authRevisions[doubt.peer.id] != nil
-            case .other: false
+            case .keys: evidence(ofKeysAfter: doubt, own, round)
+            case .authRevision: authRevisions[doubt.peer.id] == nil ? .missing : .conclusive
+            case .other: .missing
             }
         }
-        return keysAgree && differing.auth.isEmpty
+        return keysAgree
             && disputes.open.allSatisfy { $0.entry.rule.subject == .other }
     }
 
-    /// Returns whether the round shows that a disputed entry has changed the keys of the peer in
-    /// the same way. An equal hash does so only if it covers a later revision, because the peer may
-    /// have written where this member has not.
-    private func hasEqualKeys(
-        after doubt: DisputeReview.Doubt, _ own: HashKVResponse, _ round: HashRound
-    ) -> Bool {
-        let hash = round.comparable.first { $0.peer.id == doubt.peer.id }?.hash.hash
-        if hash == own.hash, own.revision > doubt.entry.revision { return true }
-        return own.revision == reader.currentRevision
-            && own.revision == revisions[doubt.peer.id]?.keys
+    /// Returns what the round shows about the keys of a peer after a disputed entry, which one side
+    /// may have written and the other not.
+    ///
+    /// An equal hash says nothing unless it covers a later revision. Even then it is no proof: if
+    /// clients repeat one put, a member that has missed it has the same keys at each revision.
+    private func evidence(
+        ofKeysAfter doubt: DisputeReview.Doubt, _ own: HashKVResponse, _ round: HashRound
+    ) -> DisputeReview.Evidence {
+        let peer = doubt.peer.id
+        if differing.keys.contains(peer) || differing.keys.contains(handler.members.localID) {
+            return .conclusive
+        }
+        if own.revision == reader.currentRevision, own.revision == revisions[peer]?.keys {
+            return .conclusive
+        }
+        let hash = round.comparable.first { $0.peer.id == peer }?.hash.hash
+        return hash == own.hash && own.revision > doubt.entry.revision ? .partial : .missing
     }
 
     /// Returns the auth revisions of the members at the compared entry, as far as they are known.
@@ -287,6 +292,7 @@ package struct KeyComparison: CoordinatedProcedure {
             // A member that could not be compared this time may still differ.
             let open = Set(round.peers.map(\.id)).subtracting(round.comparable.map(\.peer.id))
             differing.keys.removeAll { !open.contains($0) }
+            guard differing.auth.isEmpty else { return false }
             logger.info(
                 "the keys agree with those of the majority",
                 metadata: ["revision": "\(own.revision)"])

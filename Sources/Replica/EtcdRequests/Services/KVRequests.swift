@@ -83,7 +83,9 @@ package final class KVRequests: Sendable {
         }
         let cost = BackendQuota.cost(request)
         if cost > 0, !quota.admits(cost: cost) { return .failure(.databaseSpaceExceeded) }
-        return proposer.propose(.txn(request), context, address()).map { .proposed($0) }
+        return proposer.propose(.txn(proposer.disputes.guarded(request)), context, address()).map {
+            .proposed($0)
+        }
     }
 
     /// Returns an error if a range of the transaction has a compacted or future revision. Call it

@@ -158,6 +158,7 @@ package struct Applier {
         let address = isOwn ? registry.take(id) : nil
         let sender = AuthInfo(
             username: request.header?.username ?? "", revision: request.header?.authRevision ?? 0)
+        if !isOwn, let header = request.header { v3.noteAuthRevision(of: header, at: index) }
         let applier = V3Applier(
             v3State: v3, members: members, term: raft.term, now: now.monotonic, index: index,
             sender: sender, maxResponseBytes: address == nil ? 0 : Limits.maxResponseBytes,

@@ -17,14 +17,6 @@ extension V3Applier {
         return checks.rejection(of: kind, in: v3State.settings.serverVersion)
     }
 
-    /// Whether the member that has proposed the request had counted more changes of users and roles
-    /// than this one. The revision in a signed token proves nothing: any issuer may have chosen it.
-    var hasLaterAuthRevision: Bool {
-        guard sender.revision > v3State.auth.revision else { return false }
-        if case .signed = v3State.auth.tokens { return false }
-        return true
-    }
-
     // MARK: users and roles
 
     /// Applies a request of the Auth service, and returns its result; `nil` for any other request.

@@ -42,7 +42,6 @@ struct V3Applier {
     func apply(_ kind: InternalRaftRequest.Kind) -> Response {
         let denial = rejection(of: kind)
         let dispute = DisputeCheck(v3State.views, sender: sender).dispute(of: kind, denial: denial)
-        if hasLaterAuthRevision { v3State.note(.laterAuthRevision, at: index) }
         let response = denial.map { .now(.failure(.auth($0))) } ?? execute(kind)
         if let dispute { v3State.note(dispute.rule, at: index) }
         if case .now(.failure(let error)) = response,

@@ -3,7 +3,7 @@
 package import EtcdAuth
 import EtcdLease
 package import EtcdProto
-import RuntimeCore
+package import RuntimeCore
 
 /// Finds the disputed rule under which a request falls, given the state before the request. A
 /// member runs this check before it proposes a request, and again when it applies one. Callable
@@ -154,6 +154,8 @@ package struct TxnTraits {
     package private(set) var isNested = false
     package private(set) var hasPutWithLease = false
     package private(set) var hasRangeRevision = false
+    /// The key of one of the puts, and one of the deletes.
+    package private(set) var sample: (putKey: Bytes?, delete: DeleteRangeRequest?)
     private(set) var hasUnknownSortTarget = false
     /// Whether the end of a key range is not after its start.
     private(set) var hasEmptyRange = false
@@ -183,11 +185,13 @@ package struct TxnTraits {
                 if range.revision != 0 { hasRangeRevision = true }
                 if !range.sortTarget.isKnown { hasUnknownSortTarget = true }
             case .put(let put):
+                sample.putKey = put.key
                 if put.lease != 0 { hasPutWithLease = true }
                 if put.ignoreValue || put.ignoreLease, let deletedFrom, deletedFrom <= put.key {
                     keepsPartOfDeletedKey = true
                 }
             case .deleteRange(let delete):
+                sample.delete = delete
                 addRange(delete.key, delete.rangeEnd)
                 if Self.isUnbounded(delete.rangeEnd) {
                     deletedFrom = min(delete.key, deletedFrom ?? delete.key)

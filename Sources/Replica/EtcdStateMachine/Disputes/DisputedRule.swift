@@ -1,6 +1,8 @@
 //  The rules of apply on which releases of etcd disagree (ApplyHistory.md).
 
+import EtcdAuth
 import EtcdMVCC
+import EtcdProto
 package import Raft
 package import RuntimeCore
 
@@ -25,6 +27,7 @@ package enum DisputedRule: String, Sendable {
     case invalidPassword = "a password or hash that cannot be stored"
     case passwordOfOldUser = "a new password for a user that etcd 3.3 has created"
     case laterAuthRevision = "a request with an auth revision that this member has not reached"
+    case earlierAuthRevision = "a request with an old auth revision"
     case learnerUpdate = "new peer URLs for a learner"
     case invalidPeerURLs = "invalid peer URLs for a member"
     case directoryUpdate = "an update of a v2 directory"
@@ -45,7 +48,7 @@ package enum DisputedRule: String, Sendable {
             .writeAfterBothAlarms:
             .keys
         case .deniedAuthChangeDuringAlarm, .emptyPermission, .invalidName, .invalidPassword,
-            .passwordOfOldUser, .laterAuthRevision:
+            .passwordOfOldUser, .laterAuthRevision, .earlierAuthRevision:
             .authRevision
         case .leaseAfterBothAlarms, .unknownAlarm, .longLease, .learnerUpdate, .invalidPeerURLs,
             .directoryUpdate:
@@ -68,6 +71,7 @@ package enum DisputedRule: String, Sendable {
         case .longLease: release.lacksFix(of: (3, 2))
         case .emptyPermission: release.lacksFix(of: (4, 25), (5, 8))
         case .passwordOfOldUser: release >= .etcd35 && release.lacksFix(of: (5, 8))
+        case .earlierAuthRevision: release.lacksFix(of: (3, 21), (4, 8))
         case .learnerUpdate: release.lacksFix(of: (5, 31), (6, 12))
         case .directoryUpdate: release.line == .etcd35
         case .emptyRange, .unknownSortTarget, .putOfDeletedKey, .nestedPutWithoutSpace,
@@ -109,6 +113,8 @@ package final class DisputedEntries: Sendable {
     func add(_ entry: DisputedEntry) {
         entries.withLock { $0 = $0.filter { $0.rule != entry.rule } + [entry] }
     }
+
+    func withdraw(_ rule: DisputedRule) { entries.withLock { $0.removeAll { $0.rule == rule } } }
 }
 
 extension V3State {
@@ -117,5 +123,25 @@ extension V3State {
         guard index > appliedIndex else { return }
         views.disputes.add(
             DisputedEntry(rule: rule, index: index, revision: store.reader.currentRevision))
+    }
+
+    /// Compares the auth revision in a peer's request with this member's. Call it before the
+    /// request is applied.
+    ///
+    /// A lower revision is normal right after a change of users or roles. So that doubt ends when
+    /// the same peer proposes a request with the current revision, as it does for a retry.
+    func noteAuthRevision(of header: RequestHeader, at index: LogIndex) {
+        guard header.authRevision != 0 else { return }
+        // A signed token has its own revision, which says nothing about the peer.
+        if case .signed = auth.tokens { return }
+        let proposer = header.id >> 48
+        if header.authRevision > auth.revision {
+            note(.laterAuthRevision, at: index)
+        } else if header.authRevision < auth.revision, auth.isEnabled {
+            staleProposers.insert(proposer)
+            note(.earlierAuthRevision, at: index)
+        } else if staleProposers.remove(proposer) != nil, staleProposers.isEmpty {
+            views.disputes.withdraw(.earlierAuthRevision)
+        }
     }
 }

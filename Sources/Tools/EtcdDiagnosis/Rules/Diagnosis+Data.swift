@@ -61,8 +61,14 @@ extension Diagnosis {
             }
         }
         if !found.isEmpty { return found }
-        if let finding = difference(in: "etcd_debugging_mvcc_current_revision", "keys", measured)
-            ?? difference(in: "etcd_debugging_auth_revision", "auth revisions", measured)
+        // The metrics of etcd 3.3 may lack the revision. Status was called before them, and HashKV
+        // after them.
+        let keys = difference(in: "etcd_debugging_mvcc_current_revision", "keys", measured) {
+            $0.status?.header?.revision == $0.hash?.header?.revision
+                ? $0.hash?.header?.revision : nil
+        }
+        if let finding = keys
+            ?? difference(in: "etcd_debugging_auth_revision", authSubject, measured)
         {
             return [finding]
         }
@@ -77,9 +83,16 @@ extension Diagnosis {
         ]
     }
 
+    private static let authSubject = "auth revisions"
+
     /// Compares a revision among the members at which it has stayed the same between the two
     /// readings, although they have applied all entries that were committed at the first one.
-    private static func difference(in metric: String, _ subject: String, _ measured: Measurements)
+    ///
+    /// - Parameter substitute: returns the unchanged revision of a member without that metric.
+    private static func difference(
+        in metric: String, _ subject: String, _ measured: Measurements,
+        substitute: (Measurements.Member) -> Int64? = { _ in nil }
+    )
         -> Finding?
     {
         let committed = measured.members.compactMap {
@@ -88,14 +101,15 @@ extension Diagnosis {
         var comparison = HashComparison<UInt64>(voters: measured.members.count { !$0.isLearner })
         var values: [String] = []
         for member in measured.members {
-            guard let committed, let metrics = member.metrics, let value = metrics.latest[metric],
-                value == metrics.earlier[metric],
+            guard let committed, let metrics = member.metrics,
+                let value = metrics.latest[metric].map({ Int64($0) }) ?? substitute(member),
+                metrics.latest[metric] == metrics.earlier[metric],
                 metrics.latest["etcd_server_proposals_applied_total"] ?? 0 >= committed
             else { continue }
             comparison.add(
                 member.id, isLearner: member.isLearner,
-                .hash(UInt32(truncatingIfNeeded: Int(value))))
-            values.append("\(member.title) \(Int(value))")
+                .hash(UInt32(truncatingIfNeeded: value)))
+            values.append("\(member.title) \(value)")
         }
         let evidence = "after the same entries, \(metric) is " + values.joined(separator: ", ")
         switch comparison.result {
@@ -118,12 +132,12 @@ extension Diagnosis {
             ? "members have different \(subject), and no majority agrees"
             : "the \(subject) of \(titles) differ from those of the majority"
         // A member that rejoins may replay an entry on which the two programs disagree.
-        if Set(measured.responding.map(\.runsEtcd)).count > 1 {
+        if Set(measured.responding.map(\.runsEtcd)).count > 1 || subject == authSubject {
             return Finding(
                 .problem, "contents-differ", summary, evidence: evidence,
                 step: "further writes may reach only some members; follow "
                     + "migration.md#members-have-diverged now",
-                next: .client("endpoint hashkv --cluster"))
+                next: .client("member list"))
         }
         return Finding(
             .problem, "contents-differ", summary, evidence: evidence,

@@ -37,7 +37,7 @@ extension Diagnosis {
             if entries.isEmpty { return nil }
             return Finding(
                 .problem, "unverified-entry",
-                "members of etcd may have diverged from \(reporter.title), which cannot compare them",
+                "members may have diverged from \(reporter.title), which cannot compare them",
                 evidence: entries.map { "\(measured.title(of: $0.member)) after \($0.entry)" }
                     .joined(separator: "; "),
                 step: "see migration.md#an-entry-cannot-be-verified",

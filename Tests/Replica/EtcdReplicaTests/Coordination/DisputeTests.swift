@@ -1,4 +1,4 @@
-//  Requests on which releases of etcd disagree: before the proposal, at apply, and in the comparison.
+//  Requests on which releases of etcd disagree: their proposal, apply, and the comparison.
 
 import EtcdAuth
 import EtcdMVCC
@@ -155,12 +155,60 @@ private struct DisputeTests {
         #expect(rejection == (isRejected ? .auth(.revisionOld) : nil))
     }
 
-    @Test("apply notes a failed read, and an auth revision from the future")
-    func onlyAtApply() {
-        let member = MixedMember(beside: "3.3.11")
+    @Test("apply notes a write transaction whose read fails")
+    func failedRead() {
+        let member = MixedMember(beside: "3.6.14")
         member.apply(txn(.write, .range(RangeRequest(key: Bytes("b"), revision: 99))))
-        member.apply(txn(.write), ahead: 1)
-        #expect(member.noted == [.transactionRange, .laterAuthRevision])
+        #expect(member.noted == [.transactionRange])
+    }
+
+    @Test("an old auth revision is noted until its proposer uses the current one")
+    func authRevisions() {
+        let member = MixedMember(beside: "3.3.11")
+        func noted(after peer: UInt64, ahead: Int) -> [DisputedRule] {
+            let header = RequestHeader(
+                id: peer << 48, authRevision: member.sender("u", ahead: ahead).revision)
+            member.fixture.v3.noteAuthRevision(of: header, at: 99)
+            return member.noted
+        }
+        #expect(noted(after: 2, ahead: -1) == [.earlierAuthRevision])
+        #expect(noted(after: 3, ahead: 0) == [.earlierAuthRevision])
+        #expect(noted(after: 2, ahead: 0).isEmpty)
+        #expect(noted(after: 2, ahead: 1) == [.laterAuthRevision])
+    }
+
+    @Test(
+        "a change of roles cannot make a proposed nested write disputed",
+        arguments: [RequestOp.Request.write, .delete("a")])
+    func guarded(write: RequestOp.Request) {
+        let member = MixedMember(beside: "3.4.23")
+        member.apply(txn(.write))
+        let request = TxnRequest(success: [RequestOp(request: write.nested)])
+        let proposed = Kind.txn(member.fixture.handler.proposer.disputes.guarded(request))
+        member.apply(proposed, by: "u", ahead: -1)
+        #expect(member.noted.isEmpty && member.revision == 3)
+        member.apply(proposed, by: "u")
+        #expect(member.revision == 4)
+    }
+
+    @Test("equal hashes during writes do not end the comparisons")
+    func repeatedPut() {
+        let member = MixedMember(beside: "3.4.23")
+        let handler = member.fixture.handler
+        var check = KeyComparison(
+            periodMilliseconds: 3_600_000, handler: handler, logger: RecordedLog().logger)
+        member.apply(txn(.write, .foreignRead), by: "u")
+        for _ in 0..<2 { member.apply(txn(.write)) }
+        let hash = HashKVResponse(header: ResponseHeader(revision: 3), hash: 7, compactRevision: -1)
+        var round = ScriptedHashes(own: [hash], others: [2: hash, 3: hash])
+        for _ in 0..<2 { round.run(&check) }
+        #expect(round.requested == [2, 3] && handler.status.differingMembers.isEmpty)
+        round.barriers = [.barrier, .barrier]
+        for id: MemberID in [2, 3] {
+            round.revisions[id] = PeerRevisions(applied: 99, keys: 5, auth: nil)
+        }
+        for _ in 0..<5 { round.run(&check) }
+        #expect(handler.status.differingMembers == [1])
     }
 
     @Test("NOSPACE stops nested puts at apply from 3.7 on", arguments: ["3.6.0": 3, "3.7.0": 2])
