@@ -494,7 +494,13 @@ def test_gateway_refusals(words, reference):
     assert texts[1].startswith(texts[0].rstrip()) or re.sub(r": time:.*", "", texts[0]) in texts[1]
 
 
-@pytest.mark.parametrize("words", [[], ["foo"], ["--help"], ["start", "-h"], ["start", "--help"]],
+def test_unknown_subcommand_of_gateway():
+    """etcd prints the help, and exits with 0."""
+    result = run([OURS, "gateway", "foo"])
+    assert result.returncode == 1 and 'unknown command "foo"' in result.stderr
+
+
+@pytest.mark.parametrize("words", [[], ["--help"], ["start", "-h"], ["start", "--help"]],
                          ids=" ".join)
 def test_gateway_help(words, reference):
     done = [run([program, "gateway", *words]) for program in (REFERENCE, OURS)]

@@ -166,8 +166,9 @@ def test_abbreviations_are_unchanged(start, tmp_path):
     assert ctl(member, "h").stdout == ctl(member, "help").stdout
     assert "unknown command" in harness.run(command(member, "hist", "k")).stderr
     (tmp_path / "etcdutl").symlink_to(harness.OURS)
-    ambiguous = harness.run([str(tmp_path / "etcdutl"), "snapshot", "s", "missing.db"])
-    assert "etcdutl snapshot [command]" in ambiguous.stdout + ambiguous.stderr
+    # As in etcd 3.7, which has no `snapshot save` here, this is `status`.
+    status = harness.run([str(tmp_path / "etcdutl"), "snapshot", "s", "missing.db"])
+    assert (status.returncode, status.stderr) == (1, "Error: stat missing.db: no such file or directory\n")
 
 
 def undo(member, prefix, *flags, **more):
