@@ -30,15 +30,23 @@ package final class DisputeFilter: Sendable {
 
     /// Returns an error if the request must not be proposed.
     func rejection(of kind: InternalRaftRequest.Kind, from sender: AuthInfo) -> ServerError? {
-        // Members of etcd-swift agree on permissions, so among them the check of apply suffices.
         let denial =
-            v3.auth.isEnabled && !peers.etcdPeers(in: replica.members).isEmpty
+            mayDisputeDenial(of: kind)
             ? PermissionChecks(auth: v3.auth, lessor: v3.lessor, info: sender)
                 .rejection(of: kind, in: replica.configuration.serverVersion) : nil
         guard let (rule, error) = DisputeCheck(v3, sender: sender).dispute(of: kind, denial: denial)
         else { return nil }
         if Self.alwaysRejected.contains(rule) { return error }
         return rejection(of: rule).map { error ?? $0 }
+    }
+
+    /// Returns whether a peer might execute the request although apply denies it here. If not, the
+    /// permission check of apply suffices.
+    private func mayDisputeDenial(of kind: InternalRaftRequest.Kind) -> Bool {
+        guard v3.auth.isEnabled else { return false }
+        // No release executes a denied put, so the most frequent write is spared the lookup.
+        if case .put = kind { return false }
+        return !peers.etcdPeers(in: replica.members).isEmpty
     }
 
     /// Returns an error if a peer runs a release that the rule concerns.
