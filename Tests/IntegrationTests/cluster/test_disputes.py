@@ -233,5 +233,7 @@ def test_nested_puts_respect_the_quota(start, version):
             stored = 70_000 * client.prefix("k", count_only=True).count
             harness.eventually(lambda least=stored: client.status().dbSizeInUse > least, 30, "the commit")
         assert client.prefix("k", count_only=True).count == sum(answer.ok for answer in answers) == 2
+        # A rejection does not wait until the alarm is applied, and a small put still fits into the quota.
+        harness.eventually(lambda: client.call("Alarm").alarms, 30, "the alarm")
         assert client.call("Txn", success=[nested(put("small"))]).code == "RESOURCE_EXHAUSTED"
         done(client.call("Txn", success=[{"request_delete_range": {"key": "k0"}}]))
