@@ -3,6 +3,8 @@
 # Usage: scripts/image.sh TREE VERSION ARCHIVE
 # ARCHIVE is an OCI image layout, which also has the manifest that Docker before 25 loads. The same
 # files and pins give the same archive.
+# This script defines the files of the image, and packaging/image/Dockerfile defines its settings.
+# Each takes the other part from the other, so that both make the same image.
 set -euo pipefail
 shopt -s inherit_errexit
 umask 022
@@ -10,7 +12,26 @@ tree=$1 version=$2 archive=$3
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+dockerfile=packaging/image/Dockerfile
 released=$(date -d "$(sed -n '0,/^ -- /s/^ -- .*>  //p' packaging/debian/changelog)" +%s)
+
+# Prints the settings of the Dockerfile's last stage as JSON. It rejects every line that a builder
+# might read differently, such as one with quotes or variables.
+read_settings() {
+    sed '1,/^FROM scratch$/d; /^#/d; /^$/d' "$dockerfile" | jq -Rn --arg file "$dockerfile" '
+        reduce inputs as $line ({};
+            ($line | sub("^\\w+ "; "")) as $value
+            | def is($pattern): $line | test("^\($pattern)$");
+            if is("COPY --from=files /files /") then .
+            elif is("LABEL [\\w.-]+=[\\w./:~+-]+") then ($value / "=") as [$name, $text] | .Labels[$name] = $text
+            elif is("ENV \\w+=[\\w./:-]+") then .Env += [$value]
+            elif is("WORKDIR /[\\w./-]*") then .WorkingDir = $value
+            elif is("EXPOSE \\d+/tcp") then .ExposedPorts[$value] = {}
+            elif is("ENTRYPOINT \\[.*") then .Entrypoint = ($value | fromjson)
+            elif is("CMD \\[.*") then .Cmd = ($value | fromjson)
+            else "\($file): read_settings in scripts/image.sh has no pattern for: \($line)\n" | halt_error(1)
+            end)'
+}
 
 # Unpacks the pinned packages into $1, and does what is needed of their installation scripts.
 make_base() {
@@ -75,6 +96,13 @@ add_blob() {
 }
 
 export LC_ALL=C
+read_settings >"$work/settings"
+labelled=$(jq -r '.Labels["org.opencontainers.image.version"]' "$work/settings")
+if [ "$labelled" != "$version" ]; then
+    echo "$dockerfile has the version $labelled, the program is $version: change its LABEL" >&2
+    exit 1
+fi
+
 layout=$work/layout
 mkdir -p "$layout/blobs/sha256"
 contents=() layers=()
@@ -87,13 +115,12 @@ for layer in base program; do
 done
 
 architecture=$("$tree/etcd-swift" --version | sed -n 's|^Go OS/Arch: linux/||p')
-jq --arg architecture "$architecture" --arg version "$version" --argjson released "$released" '
-    .Labels["org.opencontainers.image.version"] = $version
-    | ($released | todate) as $created
+jq --arg architecture "$architecture" --argjson released "$released" '
+    ($released | todate) as $created
     | {$created, $architecture, os: "linux", config: .,
        rootfs: {type: "layers", diff_ids: $ARGS.positional},
        history: $ARGS.positional | map({$created, created_by: "scripts/image.sh"})}' \
-    packaging/image/config.json --args "${contents[@]}" >"$work/config"
+    "$work/settings" --args "${contents[@]}" >"$work/config"
 config=$(add_blob "$work/config" config.v1+json)
 jq -s --argjson config "$config" \
     '{schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json", $config, layers: .}' \

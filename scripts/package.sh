@@ -20,6 +20,11 @@ image) tools=(binutils debian-archive-keyring jq) ;;
     exit 2
     ;;
 esac
+if ! command -v apt-get >/dev/null; then
+    echo "scripts/package.sh needs Debian or Ubuntu; on this system, build with Docker or Podman:" \
+        "see packaging/manual/install.md#get-a-package" >&2
+    exit 1
+fi
 scripts/install.sh python3 "${tools[@]}"
 output=${ETCD_SWIFT_PACKAGES:-.build/packages}
 mkdir -p "$output"

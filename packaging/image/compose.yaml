@@ -1,5 +1,6 @@
-# A cluster of three members on one machine. Start it with:
-#   docker compose -f packaging/image/compose.yaml up
+# A cluster of three members on one machine. In the top directory of a checkout, start it with:
+#   docker compose up --build
+# A machine that already has the image needs only this file: docker compose -f compose.yaml up
 # Clients connect to http://127.0.0.1:2379, :22379 or :32379. Authentication is off, and the ports are
 # published on all interfaces, so use this on a trusted network only.
 # If you delete the volume of one member, it rejoins the cluster under a new ID.

@@ -60,7 +60,7 @@ def test_chinese_tutorial(closing, tmp_path, tmp_path_factory):
     network = closing(image_engine.Network())
     first, second = [closing(Terminal(network, tmp_path, f"terminal{n}")) for n in (1, 2)]
     shown = ""
-    blocks = [block for block in tutorial.BLOCKS if block.mark not in ("docker", "systemd")]
+    blocks = [block for block in tutorial.BLOCKS if not block.mark.startswith(("docker", "systemd"))]
     for number, (mark, kind, text) in enumerate(blocks):
         if kind == "text" and mark == "terminal 2":
             harness.eventually(lambda: plain(second.new()) == plain(text), 20, f"in terminal 2: {text}")

@@ -51,7 +51,7 @@ def wait_for_member(terminal):
 
 
 def test_every_block_is_known():
-    assert list(COMMANDS) == ["run", *SESSION, *RUNBOOKS, "test"]
+    assert list(COMMANDS) == ["run", "compose", *SESSION, *RUNBOOKS, "test"]
 
 
 def test_blocks_that_run_elsewhere():

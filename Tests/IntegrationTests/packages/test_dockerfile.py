@@ -1,0 +1,94 @@
+"""The build with only Docker, as far as it can be checked without an engine. test_image.py runs the image that
+scripts/image.sh makes from the same files and settings."""
+
+import re
+import shutil
+
+import pytest
+import yaml
+
+import documents
+import harness
+import tutorial
+
+IMAGE = harness.ROOT / "packaging/image"
+DOCKERFILE = (IMAGE / "Dockerfile").read_text()
+ARGUMENTS = re.findall(r"(?m)^ARG (\w+)", DOCKERFILE)
+
+
+def is_in_context(path):
+    """Applies .dockerignore: the last pattern that matches the path or one of its directories decides."""
+    included = True
+    for exception, pattern in re.findall(r"(?m)^(!?)([^#\n]+)$", (harness.ROOT / ".dockerignore").read_text()):
+        expression = re.escape(pattern).replace(r"\*\*/", "(.+/)?").replace(r"\*", "[^/]*")
+        if re.fullmatch(f"{expression}(/.*)?", path):
+            included = bool(exception)
+    return included
+
+
+def copied_by(instructions):
+    return re.findall(r"(?m)^COPY (?!--)(\S+)", instructions)
+
+
+def test_context_has_what_is_copied_and_no_local_files():
+    for path in copied_by(DOCKERFILE):
+        assert (harness.ROOT / path).exists() and is_in_context(path), path
+    for path in (".build/debug", ".run/member", ".git/config", "Package.resolved", "backup.key",
+                 "packaging/image/backup.key", "packaging/image/.env", "packaging/image/compose.yaml"):
+        assert not is_in_context(path), path
+
+
+def test_no_document_repeats_the_compilation():
+    for source in copied_by(DOCKERFILE[:DOCKERFILE.index("scripts/build.sh")]):
+        for path in (harness.ROOT / source, *(harness.ROOT / source).rglob("*.md")):
+            assert path.suffix != ".md" or not is_in_context(str(path.relative_to(harness.ROOT))), path
+
+
+def test_no_instruction_needs_buildkit():
+    assert not re.findall(r"(?m)^(?:RUN|COPY|FROM) --(?!from=).*|<<|^# *syntax", DOCKERFILE)
+
+
+def test_compose_builds_once_and_pulls_nothing():
+    path = harness.ROOT / re.search(r"(?m)^COMPOSE_FILE=(.*)", (harness.ROOT / ".env").read_text())[1]
+    assert path.parent == IMAGE, "the directory names the project and its volumes"
+    building, plain = (yaml.safe_load(file.read_text()) for file in (path, IMAGE / "compose.yaml"))
+    build = building["services"]["infra0"].pop("build")
+    assert (IMAGE / build["context"] / build["dockerfile"]).samefile(IMAGE / "Dockerfile")
+    assert build["args"] == ARGUMENTS
+    assert building == {"volumes": plain["volumes"], "services": {
+        name: {"extends": {"file": "compose.yaml", "service": name}, "pull_policy": "never"}
+        for name in plain["services"]}}
+
+
+def test_documents_agree_with_the_dockerfile():
+    for name in ("docker-build", "docker-mirrors", "docker-packages"):
+        assert tutorial.NAMED[name] == documents.NAMED[name].commands
+    assert documents.NAMED["docker-compose"].commands in (harness.ROOT / "README.md").read_text()
+    mirrors = tutorial.NAMED["docker-mirrors"]
+    assert re.findall(r"--build-arg (\w+)", mirrors) == ARGUMENTS
+    assert re.search(r"swift:\S+", DOCKERFILE)[0] in mirrors
+    target = re.search(r"--target (\w+)", tutorial.NAMED["docker-packages"])[1]
+    assert f" AS {target}\n" in DOCKERFILE
+
+
+@pytest.mark.skipif(not shutil.which("jq"), reason="needs jq")
+@pytest.mark.parametrize("line, error", [
+    ("USER 1000", "no pattern for: USER 1000"),
+    ("COPY config /etc", "no pattern for: COPY"),
+    ("ENV A=1 B=2", "no pattern for: ENV"),
+    ("ENV PATH=$PATH:/opt", "no pattern for: ENV"),
+    ("CMD etcd", "no pattern for: CMD"),
+    ("LABEL org.opencontainers.image.version=1.2.2", "has the version 1.2.2, the program is 1.2.3"),
+])
+def test_release_makes_no_image_that_differs_from_the_dockerfile(line, error, tmp_path):
+    for folder in ("scripts", "packaging/debian", "packaging/image"):
+        shutil.copytree(harness.ROOT / folder, tmp_path / folder)
+    (tmp_path / "packaging/image/Dockerfile").write_text(f"{DOCKERFILE}{line}\n")
+    done = harness.run([tmp_path / "scripts/image.sh", tmp_path, "1.2.3", tmp_path / "image.tar"])
+    assert done.returncode == 1 and error in done.stderr, done
+
+
+def test_packaging_on_another_system_points_to_docker(tmp_path):
+    (tmp_path / "dirname").symlink_to(shutil.which("dirname"))
+    done = harness.run([harness.ROOT / "scripts/package.sh", "rpm"], environment={"PATH": str(tmp_path)})
+    assert done.returncode == 1 and "Docker" in done.stderr and "install.md#get-a-package" in done.stderr, done
