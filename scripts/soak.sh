@@ -37,7 +37,7 @@ processes() {
     ran="rounds of faults for $share s with ETCD_SWIFT_SEED=$seed"
     # With CI, a test fails instead of being skipped if the machine cannot run it.
     CI=true ETCD_SWIFT_BINARY=$program ETCD_SWIFT_CONSISTENCY_SECONDS=$share ETCD_SWIFT_SEED=$seed \
-        "$(scripts/venv.sh)/bin/pytest" -s --timeout $((share + 600)) \
+        "$(scripts/venv.sh)/bin/pytest" -s -m "long or not long" --timeout $((share + 600)) \
         Tests/IntegrationTests/{consistency/test_consistency,clients/test_lock_exclusion,cluster/test_chaos}.py \
         Tests/IntegrationTests/v2/test_hostile_input.py::test_random_bytes
 }

@@ -20,5 +20,5 @@ GOMAXPROCS=16 swift test --no-parallel \
     --sanitize thread --scratch-path .build/threads --filter "$concurrent" || status=1
 # `swift test` has also built the program. The test sets GOMAXPROCS, and fails with any report in a member's log.
 ETCD_SWIFT_BINARY=$program ETCD_SWIFT_LOAD_SECONDS=${ETCD_SWIFT_LOAD_SECONDS:-60} "$(scripts/venv.sh)/bin/pytest" \
-    -qs --timeout 3000 Tests/IntegrationTests/consistency/test_concurrent_load.py || status=1
+    -qs -m long --timeout 3000 Tests/IntegrationTests/consistency/test_concurrent_load.py || status=1
 exit "$status"

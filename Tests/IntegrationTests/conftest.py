@@ -1,9 +1,10 @@
 """What every test file shares: members are stopped after the test that forgot to, a failure shows
 the end of every running member's log, tests that share servers run in one process, a quarter of the tests
-run our servers with many threads, and a skip needs a listed reason."""
+run our servers with many threads, long tests run only on request, and a skip needs a listed reason."""
 
 import gc
 import os
+import re
 import signal
 import subprocess
 import zlib
@@ -20,8 +21,41 @@ MANY_THREADS_SHARE = 4
 DIAGNOSED_SHARE = 5
 
 
-def pytest_report_header():
-    return f"program under test: {harness.OURS}; reference: {harness.REFERENCE}"
+@pytest.hookimpl(tryfirst=True)
+def pytest_sessionstart():
+    advice = "run `swift build`, or name a program by ETCD_SWIFT_BINARY"
+    if not os.access(harness.OURS, os.X_OK):
+        raise pytest.UsageError(f"there is no program {harness.OURS}: {advice}")
+    if not os.environ.get("ETCD_SWIFT_BINARY") and (source := source_changed_since_build()):
+        raise pytest.UsageError(f"{source} has changed since {harness.OURS} was built: {advice}")
+
+
+def source_changed_since_build():
+    # If a change does not affect the program, the next build writes only SwiftPM's database.
+    built = max(os.path.getmtime(path) for path in (harness.OURS, *harness.ROOT.glob(".build/build.db")))
+    return next((path for path in harness.ROOT.glob("Sources/**/[!.]*.*")
+                 if path.suffix != ".md" and path.stat().st_mtime > built), None)
+
+
+def pytest_report_header(config):
+    lines = [f"program under test: {harness.OURS}; reference: {harness.REFERENCE}"]
+    if not markers_decide_on_long_tests(config):
+        lines.append("long tests run only if you name them as FILE::TEST, or pass -m 'long or not long'")
+    return lines
+
+
+def markers_decide_on_long_tests(config):
+    return re.search(r"\b(long|alone)\b", config.option.markexpr)
+
+
+def deselect_long_tests(config, items):
+    """Removes the long tests, except those that the command line names."""
+    named = {((config.invocation_params.dir / path).resolve(), name)
+             for path, _, name in (argument.partition("::") for argument in config.args)}
+    omitted = {item for item in items if (item.get_closest_marker("long") or item.get_closest_marker("alone"))
+               and named.isdisjoint((item.path.resolve(), name) for name in (item.name, item.originalname))}
+    config.hook.pytest_deselected(items=[*omitted])
+    items[:] = [item for item in items if item not in omitted]
 
 
 @pytest.hookimpl(wrapper=True)
@@ -50,9 +84,9 @@ def pytest_pycollect_makeitem():
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items):
-    if not os.access(harness.OURS, os.X_OK):
-        raise pytest.UsageError(f"{harness.OURS} is not there: build it or set ETCD_SWIFT_BINARY")
+def pytest_collection_modifyitems(config, items):
+    if not markers_decide_on_long_tests(config):
+        deselect_long_tests(config, items)
     # The longest first: at the end no process should be left alone with them.
     items.sort(key=lambda item: (item.path.name != "test_runbooks.py",
                                  item.path.parent.name not in ("clients", "consistency", "packages")))
@@ -108,15 +142,19 @@ def without_unlisted_skip(report):
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_make_collect_report():
-    return without_unlisted_skip((yield))
+def pytest_make_collect_report(collector):
+    report = yield
+    # pytest wraps the error of an import.
+    if report.failed and (module := skips.missing_module(report.call.excinfo.value.__cause__)):
+        report.outcome, report.longrepr = "skipped", (str(collector.path), 0, f"Skipped: needs {module}")
+    return without_unlisted_skip(report)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_makereport(item, call):
     report = yield
-    if call.excinfo and (program := skips.missing_program(call.excinfo)):
-        report.outcome, report.longrepr = "skipped", (str(item.path), 0, f"Skipped: needs {program}")
+    if call.excinfo and (missing := skips.missing_program(call.excinfo) or skips.missing_module(call.excinfo.value)):
+        report.outcome, report.longrepr = "skipped", (str(item.path), 0, f"Skipped: needs {missing}")
     if without_unlisted_skip(report).failed:
         if harness.threads:
             report.sections.append(("threads", f"our members and proxies had GOMAXPROCS={harness.threads}"))

@@ -152,6 +152,7 @@ def test_no_snap_directory(directory):
     assert_recovered([directory.member.start()], written(PUTS), only="")
 
 
+@pytest.mark.smoke
 def test_power_failure(directory):
     """A later sector of the last write has reached the disk, and its first one has not."""
     last = directory.segment.read_bytes()[directory.offsets[-4]:directory.offsets[-3]]

@@ -13,15 +13,14 @@ from notify_socket import NotifySocket
 from recovery import assert_recovered
 from tls_certs import Authority
 from tls_member import SecureMember, authority_flags
-from v3_reference import ETCD35, HAVE35
+from v3_reference import ETCD35
 
-PROGRAMS = {"ours": OURS, "3.4": REFERENCE, **({"3.5": ETCD35} if HAVE35 else {})}
+PROGRAMS = {"ours": OURS, "3.4": REFERENCE, "3.5": ETCD35}
 
 programs = pytest.mark.parametrize("program", ["ours", "3.4"])
 # 3.4 wants records of etcd-server-ssl, whether it uses them or not.
 dns_programs = pytest.mark.parametrize("program", [p for p in PROGRAMS if p != "3.4"])
-dns_mixes = [mix for mix in (["ours"] * 3, ["3.5"] * 3, ["ours", "3.5", "ours"])
-             if HAVE35 or "3.5" not in mix]
+dns_mixes = [["ours"] * 3, ["3.5"] * 3, ["ours", "3.5", "ours"]]
 
 
 @pytest.fixture
@@ -327,6 +326,9 @@ def named_flags(*more):
 
 @pytest.fixture
 def names(closing, tmp_path):
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
+
     def serve(records, members):
         server = closing(NameServer(str(tmp_path), records))
         for member in members:

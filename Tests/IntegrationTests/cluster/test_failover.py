@@ -14,9 +14,9 @@ from v3_client import Client, done
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd waits for the election timeout")
 
 
-def patient_cluster(closing):
-    """Returns a cluster with an election timeout of 50 s. Its first election would take as long."""
-    cluster = closing(fault_tools.cluster_of(3)).start()
+def start_patient(cluster):
+    """Starts a cluster with an election timeout of 50 s. Its first election would take as long."""
+    cluster.start()
     for member in sorted(cluster.members, key=harness.Member.is_leader):
         member.terminate()
         earlier = len(member.log())
@@ -32,8 +32,9 @@ def sent_bytes(member):
     return sum(map(float, re.findall(r"^etcd_network_peer_sent_bytes_total\S* (\S+)", metrics, re.M)))
 
 
+@pytest.mark.smoke
 def test_killed_leader(closing):
-    cluster = patient_cluster(closing)
+    cluster = start_patient(closing(harness.Cluster(3)))
     leader, followers = cluster.leader(), cluster.followers()
     clients = [closing(Client(member.client)) for member in followers]
     lease = clients[0].grant(600).ID
@@ -59,7 +60,7 @@ def test_killed_leader(closing):
 
 @needs_firewall
 def test_live_leader_is_refused(closing):
-    cluster = patient_cluster(closing)
+    cluster = start_patient(closing(fault_tools.cluster_of(3)))
     leader, followers = cluster.leader(), cluster.followers()
     clients = [closing(Client(member.client)) for member in followers]
     term = clients[0].put("before").header.raft_term

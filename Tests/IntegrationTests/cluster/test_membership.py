@@ -24,6 +24,7 @@ def body(urls):
     return {"peerURLs": urls}
 
 
+@pytest.mark.smoke
 def test_add_and_remove(three):
     three.members[0].put("/before", "1")
     late = three.add("late")

@@ -68,6 +68,7 @@ def test_directory(release, closing):
 
 
 @RECORDED
+@pytest.mark.smoke
 def test_snapshot(release, closing, tmp_path):
     """A file of `etcdctl snapshot save`."""
     expected = recorded_data.unpack(recordings.FOLDER / release / "snapshot.zip", tmp_path)["state"]

@@ -70,6 +70,7 @@ def test_largest_values(start):
     assert member.get("/large").json()["node"]["value"] == value
 
 
+@pytest.mark.smoke
 def test_history_survives(start):
     """A watcher may continue from an index it saw before the restart."""
     member = start()
@@ -112,6 +113,7 @@ def test_separate_log_directory(start, tmp_path, is_link):
     assert content.picture(member) == before
 
 
+@pytest.mark.smoke
 def test_modes_of_files(start):
     """Secrets live here: nobody else may look."""
     member = start()
@@ -122,6 +124,7 @@ def test_modes_of_files(start):
             assert os.stat(os.path.join(wal, name)).st_mode & 0o777 == 0o600
 
 
+@pytest.mark.smoke
 def test_two_on_one_directory(start):
     """The second one must not touch the log of the first."""
     member = start()

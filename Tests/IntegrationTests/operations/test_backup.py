@@ -15,6 +15,7 @@ import pytest
 
 import harness
 import rawhttp
+import skips
 from harness import eventually
 from recovery import assert_recovered
 from v3_client import Client
@@ -106,6 +107,7 @@ def test_directory(closing, tmp_path):
         list(pool.map(compare, backups))
 
 
+@pytest.mark.smoke
 def test_selection(start, closing, tmp_path):
     """By time, by name and the latest; revisions are raised, so that watchers notice."""
     url = f"file://{tmp_path}"
@@ -208,6 +210,7 @@ def test_damage(start, tmp_path):
 @pytest.fixture
 def s3(closing, tmp_path):
     """The address of an S3 store, with variables for its clients."""
+    skips.require_modules("moto", "flask", "flask_cors")
     port = harness.free_port()
     with open(tmp_path / "moto", "w") as log:
         store = closing(subprocess.Popen([sys.executable, "-m", "moto.server", "-p", str(port)],

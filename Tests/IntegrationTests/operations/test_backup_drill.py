@@ -10,6 +10,7 @@ import pytest
 
 import examples
 import harness
+import skips
 from harness import eventually
 from test_backup import US, assert_restored, content, listed, metric
 from test_backup_safety import backing_up, put
@@ -21,6 +22,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no
 
 def new_key(path):
     """Creates a secret key, and returns its public key."""
+    skips.require_programs("age-keygen")
     return examples.run("backup-create-key", {"backup.key": path}).split()[-1]
 
 

@@ -62,6 +62,7 @@ def member():
     made.close()
 
 
+@pytest.mark.smoke
 def test_healthy(cluster):
     """On a busy machine, one slow sync of a member that has just started is a finding."""
     result = harness.run([harness.OURS, "diagnose", "--endpoints", cluster.members[0].client])

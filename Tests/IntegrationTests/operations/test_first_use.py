@@ -28,6 +28,7 @@ def messages(member):
     ("help", "--help"), ("version", "--version"), ("help put", "ctl put --help"),
     ("help ctl", "ctl --help"), ("help snapshot restore", "snapshot restore --help"),
     ("help gateway start", "gateway start --help"), ("help diagnose", "diagnose --help")])
+@pytest.mark.smoke
 def test_help_and_version(line, same):
     done = run(line)
     assert (done.returncode, done.stderr) == (0, "")
@@ -58,6 +59,7 @@ def test_error_stays_on_the_screen(line, wanted):
 
 
 @pytest.mark.parametrize("name", [name for name in documents.NAMED if name.startswith("config-")])
+@pytest.mark.smoke
 def test_configuration_error_in_the_manual(name, tmp_path):
     (tmp_path / "etcd-swift").symlink_to(harness.OURS)
     script = f"cd '{tmp_path}'; unset ${{!ETCD_*}}; PATH=$PWD:$PATH; exec 2>&1\n{documents.NAMED[name].commands}"

@@ -174,6 +174,7 @@ def test_the_whole_list(cluster):
     assert wrong == {}
 
 
+@pytest.mark.smoke
 def test_metrics_listener(start):
     url = f"http://127.0.0.1:{harness.free_port()}"
     start(flags=["--listen-metrics-urls", url])

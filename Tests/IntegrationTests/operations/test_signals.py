@@ -25,6 +25,7 @@ def stopped_by(number):
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT], ids=["TERM", "INT"])
+@pytest.mark.smoke
 def test_graceful_stop(start, number):
     member = start()
     member.put("/kept", "1")
@@ -91,6 +92,7 @@ def test_second_signal(start):
         assert member.wait_exit() == 1
 
 
+@pytest.mark.smoke
 def test_leadership_is_handed_over():
     """After SIGTERM, the leader ends only when it has a successor, so that no election timeout passes."""
     # A busy machine must cause no further election.
@@ -173,6 +175,7 @@ def test_socket_activation():
         member.close()
 
 
+@pytest.mark.smoke
 def test_log_is_json(start):
     """One object per line, keys in zap's order; readable by what reads etcd's."""
     flags = ["--logger=zap"] if harness.TESTING_REFERENCE else []

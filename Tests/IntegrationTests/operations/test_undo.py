@@ -449,6 +449,7 @@ def test_history_that_etcd_sends_late(start, reference):
     assert [each["type"] for each in history(member, "k", "--command-timeout", "60s")] == ["PUT", "DELETE"]
 
 
+@pytest.mark.smoke
 def test_export_and_import(start, tmp_path):
     member, file = start(), tmp_path / "keys.json"
     values = {b"/p/text": "a\r\n\"<你>\"\0".encode(), b"/p/\xff": b"\x80", b"/p/empty": b""}

@@ -41,6 +41,7 @@ def noted(path, **wanted):
         20, f"a record with {wanted}")
 
 
+@pytest.mark.smoke
 def test_requests_are_noted_without_values(audited):
     member, path = audited
     assert os.stat(path).st_mode & 0o777 == 0o600
@@ -75,6 +76,7 @@ def test_requests_are_noted_without_values(audited):
         assert not any(secret in text for secret in SECRETS)
 
 
+@pytest.mark.smoke
 def test_denials_name_the_user(tmp_path):
     path = tmp_path / "audit"
     member = harness.Member("denied", flags=["--audit-log", str(path), "--audit-log-events",

@@ -85,6 +85,7 @@ class Callers:
 
 
 @need35
+@pytest.mark.smoke
 def test_v3_permissions():
     found, total = [], 0
 
@@ -462,7 +463,7 @@ def test_python_v3_client():
 
 
 def test_python_v2_client(start):
-    etcd = pytest.importorskip("etcd")
+    import etcd
     from etcd.auth import Auth, EtcdRole, EtcdUser
     member = start()
     host, port = member.address
@@ -718,6 +719,7 @@ def unrelated_keys(tmp_path_factory):
      "auth: public and private keys don't match"),
     ("jwt,sign-method=ES256,priv-key=KEY", "not a PEM file with a key for ES256"),
 ])
+@pytest.mark.smoke
 def test_refused_options(option, text, unrelated_keys):
     key, public = unrelated_keys
     member = harness.Member("refused")

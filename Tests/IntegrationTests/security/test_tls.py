@@ -204,6 +204,7 @@ def test_versions_and_ciphers(world, closing):
     assert found["ours"]["listed"] == 200 and found["ours"]["not listed"] is None
 
 
+@pytest.mark.smoke
 def test_versions_of_tls(world, closing):
     """Flags of later releases than the reference."""
     for flags, allowed in [(["--tls-min-version", "TLS1.3"], {"1.3"}),
@@ -394,7 +395,9 @@ def test_several_names_of_an_address(world, closing, tmp_path):
 @pytest.mark.parametrize("etcd", ["3.4", pytest.param("3.5", marks=pytest.mark.alone)])
 def test_generated_certificates(closing, etcd):
     """--auto-tls and --peer-auto-tls: made once, shared by nobody, trusted by members."""
-    programs = [PROGRAMS.get(name, harness.OURS) for name in ("ours", "ours", etcd)]
+    if etcd not in PROGRAMS:
+        pytest.skip(f"needs etcd {etcd}")
+    programs = [PROGRAMS[name] for name in ("ours", "ours", etcd)]
     cluster = harness.Cluster(0)
     closing(cluster)
     cluster.members = [
@@ -618,6 +621,7 @@ def test_nonsense(world, closing):
     assert member.terminate() == 0
 
 
+@pytest.mark.smoke
 def test_sessions_are_resumed(world, closing, tmp_path):
     member = closing(SecureMember("infra0", client_flags=authority_flags(
         world.ca, world.server))).start().wait_ready()

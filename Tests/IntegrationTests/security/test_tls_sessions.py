@@ -183,6 +183,7 @@ def test_invalid_files_are_reported(world):
     assert "revocation list; rejecting all certificates" in world.member.log()
 
 
+@pytest.mark.smoke
 def test_another_authority(world, tmp_path):
     doomed = world.visitors(world.ca.leaf("leaf"))
     Pair(tmp_path, "ca").install(Authority(tmp_path, "next"))

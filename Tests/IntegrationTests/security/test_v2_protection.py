@@ -86,6 +86,7 @@ def saved_bytes(member):
 # MARK: credentials
 
 
+@pytest.mark.smoke
 def test_v3_users_protect_the_v2_api(start):
     member = start()
     enable_users(member)

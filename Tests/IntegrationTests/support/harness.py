@@ -1,6 +1,6 @@
-"""Members and clusters as real processes. The program under test is named by ETCD_SWIFT_BINARY; the
-reference is Debian's etcd 3.4. Either may stand in every place, so that the tests can be checked
-against the reference itself (ETCD_SWIFT_BINARY=/usr/bin/etcd).
+"""Members and clusters as real processes. The program under test is named by ETCD_SWIFT_BINARY, or is the
+one that was built last; the reference is Debian's etcd 3.4. Either may stand in every place, so that the
+tests can be checked against the reference itself (ETCD_SWIFT_BINARY=/usr/bin/etcd).
 
 Members must be started from the main thread: they die with the thread that started them, so that a
 killed test run leaves nothing behind."""
@@ -36,9 +36,14 @@ def _reference():
     return f"{NO_REFERENCE}/etcd"
 
 
+def _built_last():
+    programs = [ROOT / ".build" / kind / "etcd-swift" for kind in ("debug", "portable", "release")]
+    return max(filter(os.path.exists, programs), key=os.path.getmtime, default=programs[0])
+
+
 REFERENCE = _reference()
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-OURS = os.environ.get("ETCD_SWIFT_BINARY", str(ROOT / ".build/portable/etcd-swift"))
+OURS = os.path.abspath(os.environ.get("ETCD_SWIFT_BINARY") or _built_last())
 # Whether scripts/build.sh has made the program, so that it can be packed.
 IS_PORTABLE = os.path.exists(f"{OURS}.notices")
 # Selects the faults and inputs of the tests that draw them. scripts/soak.sh tries others.
@@ -126,7 +131,12 @@ def free_port(host="127.0.0.1"):
 @contextlib.contextmanager
 def locked(name):
     """Something that only one process of this machine can use at a time."""
-    with open(os.path.join(tempfile.gettempdir(), f"etcd-swift-{name}.lock"), "w") as lock:
+    path = pathlib.Path(tempfile.gettempdir(), f"etcd-swift-{name}.lock")
+    # The file may belong to another user, and then we can only read it.
+    with contextlib.suppress(FileExistsError):
+        path.touch(exist_ok=False)
+        path.chmod(0o644)
+    with open(path) as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 

@@ -34,6 +34,7 @@ HTTP2 = ["--http2-prior-knowledge", "-w", " %{http_version} %{http_code}"]
 
 
 @only_ours
+@pytest.mark.smoke
 def test_http2_by_curl(member):
     url = member.client + "/v2/keys/h2"
     text = curl(*HTTP2, url, "-XPUT", "-d", "value=over http/2")
@@ -170,6 +171,7 @@ def test_expect_continue(member):
         assert wire.response().status == 417
 
 
+@pytest.mark.smoke
 def test_connection_reuse(member):
     """HEAD, errors and empty answers leave the connection usable; `close` closes it."""
     member.put("/reuse", "1")
@@ -191,6 +193,7 @@ def test_connection_reuse(member):
     (b"GET /v2/keys/reuse HTTP/1.0\r\n\r\n", False),
     (b"GET /v2/keys/reuse HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", True),
 ], ids=["plain", "keep-alive"])
+@pytest.mark.smoke
 def test_http_1_0(member, request_line, keeps):
     member.put("/reuse", "1")
     with rawhttp.Wire(member.address) as wire:

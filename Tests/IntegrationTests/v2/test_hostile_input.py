@@ -112,6 +112,7 @@ def test_bad_framing(member, name):
     b"Content-Length : 5\r\n",
     b"X: a\rContent-Length: 90\r\n",
 ], ids=["length and unknown", "two codings", "control before coding", "space", "bare return"])
+@pytest.mark.smoke
 def test_smuggling(member, head):
     """Two readers must not find different ends of a body: such requests are refused, and what
     follows on the connection is not executed."""
@@ -191,6 +192,7 @@ def test_slow_headers(member):
             wire.close()
 
 
+@pytest.mark.smoke
 def test_pipelining(member):
     """Answers in the order of the requests, errors and bodies included."""
     requests = []

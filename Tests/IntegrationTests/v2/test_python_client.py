@@ -9,7 +9,7 @@ import pytest
 import harness
 from watching import in_background
 
-etcd = pytest.importorskip("etcd", reason="needs python-etcd 0.4.5 (scripts/test.sh installs it)")
+etcd = pytest.importorskip("etcd", reason="needs python-etcd 0.4.5 (scripts/venv.sh installs it)")
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""The tutorial as people type it: three members on 127.0.0.1, 127.0.0.2 and 127.0.0.3 with the
+"""The tutorial as people type it: three members on three loopback addresses with the
 well-known ports, formed in both ways, then the same curl commands. Our transcript must equal the
 reference's after ids, indexes and times are taken out."""
 
@@ -10,10 +10,12 @@ import socket
 import pytest
 
 import harness
+from v3_reference import ETCD34_OR_35
 
-ADDRESSES = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
+# The members of scripts/run.sh and config/three-node may have the same ports on 127.0.0.1 to 127.0.0.3.
+ADDRESSES = ["127.0.79.1", "127.0.79.2", "127.0.79.3"]
 PORTS = (2379, 2380, 4001)
-CURL = ["curl", "-s", "-L", "--max-time", "20"]
+CURL = ["curl", "-s", "-L", "--noproxy", "*", "--max-time", "20"]
 
 one_at_a_time = pytest.mark.xdist_group("the tutorial's ports")
 
@@ -181,9 +183,10 @@ FORMS = {"static": form_static, "one by one": form_one_by_one}
 @one_at_a_time
 @pytest.mark.parametrize("form", FORMS)
 @pytest.mark.long_except("static")
-def test_tutorial(ports, reference, form):
+@pytest.mark.smoke
+def test_tutorial(ports, form):
     seen = []
-    for binary in (reference, harness.OURS):
+    for binary in (ETCD34_OR_35, harness.OURS):
         members, answers = FORMS[form](binary, "flags")
         try:
             seen.append(transcript(members, answers))
@@ -195,6 +198,7 @@ def test_tutorial(ports, reference, form):
 
 @one_at_a_time
 @pytest.mark.parametrize("how", ["one dash", "variables", "file"])
+@pytest.mark.smoke
 def test_other_ways_to_say_it(ports, how):
     """One dash, ETCD_ variables, and the KEY=VALUE file of the packages."""
     if how == "file" and harness.TESTING_REFERENCE:
@@ -209,6 +213,7 @@ def test_other_ways_to_say_it(ports, how):
         close(members)
 
 
+@pytest.mark.smoke
 def test_second_member_as_printed():
     """The tutorial's misspelt second member is refused; the message names what is wrong."""
     wrong = harness.Member("autumen-client1")

@@ -40,6 +40,7 @@ def test_idle_member(start, tmp_path, flags):
     assert rejected.returncode != 0 and "snapshot save" in rejected.stderr
 
 
+@pytest.mark.smoke
 def test_killed_member(start, tmp_path):
     """The keys are only in the log then."""
     member = start()

@@ -8,16 +8,20 @@ import compare
 import harness
 import rawhttp
 from twins import Pair
+from v3_reference import ETCD34_OR_35
 from watching import Watch
 
 pytestmark = pytest.mark.release("3.5")
 
 HISTORY = 1000
 
+# etcd 3.5.1 responds to that with an internal error, so these tests need 3.4.
+updates_a_directory = pytest.mark.usefixtures("reference")
+
 
 @pytest.fixture(scope="module")
-def twins(reference):
-    with Pair(reference) as pair:
+def twins():
+    with Pair(ETCD34_OR_35) as pair:
         yield pair
 
 
@@ -44,6 +48,7 @@ def expire(member, path, **fields):
     assert refreshed.status == 200, refreshed
 
 
+@pytest.mark.smoke
 def test_next_change(twins):
     def scenario(member):
         member.put("/next/k", "1")
@@ -56,6 +61,7 @@ def test_next_change(twins):
     assert end == b""
 
 
+@pytest.mark.smoke
 def test_headers_come_at_once(twins):
     """A client learns the index to continue from before anything happens."""
     def scenario(member):
@@ -75,6 +81,7 @@ def test_headers_come_at_once(twins):
     ("DELETE", None, ""),
     ("DELETE", None, "?prevValue=1"),
 ], ids=["set", "compareAndSwap", "update", "delete", "compareAndDelete"])
+@pytest.mark.smoke
 def test_every_action(twins, change):
     method, form, query = change
     path = f"/actions/{method}{len(query)}"
@@ -87,6 +94,7 @@ def test_every_action(twins, change):
     same(twins, scenario)
 
 
+@pytest.mark.smoke
 def test_expire(twins):
     def scenario(member):
         member.put("/expire/k", "1")
@@ -97,6 +105,7 @@ def test_expire(twins):
     assert b'"action":"expire"' in event and b'"prevNode"' in event
 
 
+@pytest.mark.smoke
 def test_create_in_order(twins):
     def scenario(member):
         with Watch(member, "/queue", "&recursive=true") as watch:
@@ -105,6 +114,7 @@ def test_create_in_order(twins):
     same(twins, scenario)
 
 
+@pytest.mark.smoke
 def test_history(twins):
     """waitIndex in the past answers at once with the first change at or after it."""
     def scenario(member):
@@ -122,6 +132,7 @@ def test_history(twins):
     same(twins, scenario)
 
 
+@pytest.mark.smoke
 def test_future_index(twins):
     """An index ahead of the store waits, and fires at the first change at or after it."""
     def scenario(member):
@@ -133,6 +144,7 @@ def test_future_index(twins):
     same(twins, scenario)
 
 
+@pytest.mark.smoke
 def test_zero_index_means_next(twins):
     def scenario(member):
         member.put("/zero/k", "0")
@@ -160,6 +172,7 @@ def test_cleared_history(twins):
     assert answers[0][0] == "HTTP/1.1 400 Bad Request" and b'"errorCode":401' in answers[0][1]
 
 
+@updates_a_directory
 def test_stream(twins):
     def scenario(member):
         with Watch(member, "/stream", "&stream=true&recursive=true") as watch:
@@ -171,6 +184,7 @@ def test_stream(twins):
     assert len(same(twins, scenario)) == 4
 
 
+@pytest.mark.smoke
 def test_stream_from_the_past(start):
     """The reference answers with one event and then stays silent; we go on with the history and
     with what happens next."""
@@ -185,6 +199,7 @@ def test_stream_from_the_past(start):
         assert watch.event()["node"]["value"] == "3"
 
 
+@pytest.mark.smoke
 def test_recursive_and_not(twins):
     """Without `recursive` a directory's watcher sees only the directory itself."""
     def scenario(member):
@@ -199,6 +214,7 @@ def test_recursive_and_not(twins):
     same(twins, scenario)
 
 
+@pytest.mark.smoke
 def test_hidden(twins):
     """A hidden key is not seen from above, but by its own watchers and those below the `_`."""
     def scenario(member):
@@ -213,6 +229,7 @@ def test_hidden(twins):
     same(twins, scenario)
 
 
+@pytest.mark.smoke
 def test_hidden_in_history(twins):
     def scenario(member):
         first = member.put("/hidepast/_h", "1").json()["node"]["modifiedIndex"]
@@ -223,6 +240,7 @@ def test_hidden_in_history(twins):
 
 
 @pytest.mark.parametrize("removal", ["delete", "expire"])
+@updates_a_directory
 def test_removal_of_a_directory(twins, removal):
     """Watchers of keys inside get the event of the directory; keys that never were get none."""
     path = f"/removal-{removal}"
@@ -243,6 +261,7 @@ def test_removal_of_a_directory(twins, removal):
     assert f'"action":"{removal}"'.encode() in inside[0]
 
 
+@pytest.mark.smoke
 def test_directory_replaced_in_history(twins):
     def scenario(member):
         member.put("/gone/a/b", "1")
@@ -296,6 +315,7 @@ def test_closed_watchers_are_forgotten(start):
         "no watchers left")
 
 
+@pytest.mark.smoke
 def test_watch_on_every_member():
     """A watcher on a follower sees what is written through another member."""
     with harness.Cluster(3) as cluster:

@@ -349,6 +349,7 @@ def test_v2_backup(program, tmp_path):
 
 # -------------------------------------------------------------------------------- the program
 
+@pytest.mark.smoke
 def test_names(program, pair):
     """The client is also a subcommand, and keys and values may have any bytes."""
     place = ["--endpoints", pair.ours.client]

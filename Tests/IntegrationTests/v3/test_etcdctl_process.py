@@ -99,6 +99,7 @@ def test_exec_watch(member):
 
 
 @both
+@pytest.mark.smoke
 def test_exit_codes(ctl, member):
     for command, code, message in [
         (["sh", "-c", "exit 7"], 7, "exit status 7"),

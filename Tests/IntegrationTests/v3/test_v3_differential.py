@@ -35,7 +35,7 @@ def check(found, total):
         pytest.fail(text, pytrace=False)
 
 
-@pytest.mark.parametrize("through", ["grpc", "gateway"])
+@pytest.mark.parametrize("through", [pytest.param("grpc", marks=pytest.mark.smoke), "gateway"])
 @pytest.mark.parametrize("table", TABLES)
 def test_same_answers(table, through):
     with Twins() as pair:
@@ -203,6 +203,7 @@ def gateway_others(pair, member):
 
 
 @pytest.mark.parametrize("scenario", [gateway_watch, gateway_others])
+@pytest.mark.smoke
 def test_same_gateway_streams(scenario):
     with Twins() as pair:
         theirs, ours = (scenario(pair, member) for member in pair.members)

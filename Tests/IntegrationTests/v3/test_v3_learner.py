@@ -44,6 +44,7 @@ def test_calls(learner):
     assert METHODS.keys() - rejected == SERVED
 
 
+@pytest.mark.smoke
 def test_reads(learner):
     read = learner.call("Range", key="a", serializable=True)
     assert read.ok and read.kvs[0].value == b"1"

@@ -18,10 +18,8 @@ US = harness.OURS
 # etcd keeps 5000 entries for slow followers beyond a snapshot.
 BEYOND_THE_LOG = 5600
 
-pytestmark = [
-    pytest.mark.release("3.5"),
-    pytest.mark.skipif(not (v3_reference.HAVE34 and v3_reference.HAVE35),
-                       reason=f"{v3_reference.WHY34} and {v3_reference.WHY35}")]
+pytestmark = [pytest.mark.release("3.5"),
+              pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)]
 
 
 def tool(*words):
@@ -127,6 +125,7 @@ def agree(cluster):
 
 
 @pytest.mark.long_except("two of 3.5")
+@pytest.mark.smoke
 def test_mixed_data(cluster):
     """Content written through each member is equal on all, to the hash of the history."""
     for number, member in enumerate(cluster.members):

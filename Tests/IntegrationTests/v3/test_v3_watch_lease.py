@@ -70,12 +70,14 @@ def test_events_are_complete_and_ordered(client):
     assert revisions == list(range(first, first + 4001))
 
 
+@pytest.mark.smoke
 def test_transaction_is_not_split(client):
     with client.watch("atom/", range_end="atom0") as watch:
         client.txn(success=[op_put(f"atom/{n}", "x") for n in range(100)])
         assert len(watch.next().events) == 100
 
 
+@pytest.mark.smoke
 def test_progress_notifications(client):
     """An idle watch that asks for it is told the revision now and then."""
     with client.watch("idle", progress_notify=True) as watch:
@@ -129,6 +131,7 @@ def test_progress_despite_filtered_events(client):
         assert not watch.next().events
 
 
+@pytest.mark.smoke
 def test_ids_and_rejections(client):
     """Responses have the order of the requests. A rejection uses up no id, and a cancel frees none."""
     requests = [
@@ -296,6 +299,7 @@ def test_restart_keeps_everything(start, front):
             assert events_of(watch, 1)[0].kv.mod_revision == revision + 1
 
 
+@pytest.mark.smoke
 def test_lease_expires_not_early(client):
     began = time.monotonic()
     with client.watch("brief") as watch:
