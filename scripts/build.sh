@@ -1,15 +1,17 @@
 #!/bin/bash
 # Builds the portable program, which needs no library of its host, and prints its path. This is the
-# file that scripts/test.sh tests and that scripts/package.sh packs. Its symbols are beside it, in
-# etcd-swift.debug, and so are the notices of its libraries, in etcd-swift.notices.
+# file that `scripts/test.sh shipped` tests and that scripts/package.sh packs. Its symbols are beside
+# it, in etcd-swift.debug, and so are the notices of its libraries, in etcd-swift.notices.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+scripts/requirements.sh release
 scripts/install.sh --build binutils libjemalloc-dev python3 >&2
 linked=.build/release/etcd-swift
 # SwiftPM would not link again after an update of a static library of the system.
 rm -f "$linked"
 # A static program with a search path for libraries would crash before its first instruction.
-ETCD_SWIFT_PORTABLE=1 scripts/swift.sh build -c release --product etcd-swift --disable-local-rpath >&2
+ETCD_SWIFT_PORTABLE=1 scripts/swift.sh build -c release --product etcd-swift --disable-local-rpath >&2 ||
+    { scripts/versions.sh advise; exit 1; }
 program=$PWD/.build/portable/etcd-swift
 mkdir -p .build/portable
 objcopy --only-keep-debug "$linked" "$program.debug"

@@ -2,7 +2,7 @@
 # The C compiler of scripts/swift.sh. If ccache is installed, the C and C++ files of the dependencies,
 # above all two copies of BoringSSL, are compiled once for all builds and all clones.
 #
-# The key of an object is the compiler, its options and the preprocessed source, so no object is stale.
+# The key of an object is the compiler, its options, and the contents of the source and of its headers.
 # The cache may be missing, read-only or deleted at any time.
 set -euo pipefail
 root=$ETCD_SWIFT_ROOT
@@ -24,7 +24,8 @@ done
 # The user's settings of ccache might weaken the key. Relative paths make it the same in each clone.
 unset "${!CCACHE_@}"
 export CCACHE_DIR=${XDG_CACHE_HOME:-${HOME:-}/.cache}/etcd-swift/ccache CCACHE_CONFIGPATH=/dev/null
-export CCACHE_NODIRECT=1 CCACHE_MAXSIZE=1G CCACHE_BASEDIR=$root
+# The compiler lists the headers anyway, which saves ccache a run of the preprocessor.
+export CCACHE_DEPEND=1 CCACHE_MAXSIZE=1G CCACHE_BASEDIR=$root
 # If the cache or the compiler fails, the compiler alone has the last word and prints the errors.
-ccache "$ETCD_SWIFT_CLANG" "-fdebug-prefix-map=$root=." "${options[@]}" 2>/dev/null ||
+ccache "$ETCD_SWIFT_CLANG" "-ffile-prefix-map=$root=." "${options[@]}" 2>/dev/null ||
     exec "$ETCD_SWIFT_CLANG" "${options[@]}"

@@ -5,18 +5,40 @@
 # --build stands for the libraries that `swift build` needs. All other names are those of Debian.
 # If another apt or dnf is running, the script waits for INSTALL_WAIT_SECONDS (600) at most.
 set -euo pipefail
-debian=(libcrypt-dev libnghttp2-dev libsystemd-dev libyaml-dev pkg-config zlib1g-dev)
+has() { command -v "$1" >/dev/null; }
+
+# A build works without ccache, but with it, the next build is minutes shorter.
+debian=(ccache libcrypt-dev libnghttp2-dev libsystemd-dev libyaml-dev pkg-config zlib1g-dev)
 redhat=(libxcrypt-devel libnghttp2-devel systemd-devel libyaml-devel pkgconf-pkg-config zlib-devel)
 only_lists=false
 if [ "${1:-}" = --list ]; then shift && only_lists=true; fi
-if [ "${1:-}" = --build ]; then shift; else debian=() redhat=(); fi
+if [ "${1:-}" != --build ]; then
+    debian=() redhat=()
+else
+    shift
+    if has pkg-config && pkg-config --exists libcrypt libnghttp2 libsystemd yaml-0.1 zlib; then debian=() redhat=(); fi
+    # BoringSSL needs the headers of the C++ library, which Swift itself does not.
+    compgen -G '/usr/include/c++/*/memory' >/dev/null || debian+=(g++) redhat+=(gcc-c++)
+fi
 
 as_root() { if [ "$EUID" -eq 0 ]; then "$@"; else sudo "$@"; fi; }
-has() { command -v "$1" >/dev/null; }
 
+# Ends the script unless it is to install the packages after $1, and may do so. $1 is the command for root.
 announce() {
+    local command=$1 reason
+    shift
     if $only_lists; then echo "$*" && exit 0; fi
-    echo "installing $*"
+    if [ "$EUID" -ne 0 ] && ! has sudo; then
+        reason="sudo is not installed"
+    elif echo "installing $*" && ! as_root /bin/true; then
+        reason="sudo has refused"
+    else
+        return 0
+    fi
+    echo "Packages are missing, which only root can install, and $reason." \
+        "Run this command as root, or ask an administrator to, and then try again:" >&2
+    echo "  $command $*" >&2
+    exit 1
 }
 
 # Runs a package manager as root, and repeats it while another one holds a lock, as on a machine
@@ -43,11 +65,12 @@ run_when_unlocked() {
 install_by_apt() {
     local missing=() package service
     for package; do
-        [[ $(dpkg-query -W -f='${Status}' "$package" 2>/dev/null) == "install ok installed" ]] ||
+        [[ " ${missing[*]} " != *" $package "* ]] || continue
+        [[ $(dpkg-query -W -f='${Status}' "$package" 2>/dev/null) == *" ok installed" ]] ||
             missing+=("$package")
     done
     [ ${#missing[@]} -gt 0 ] || return 0
-    announce "${missing[@]}"
+    announce "apt-get update && apt-get install --no-install-recommends" "${missing[@]}"
     run_when_unlocked apt-get update -qq
     run_when_unlocked env DEBIAN_FRONTEND=noninteractive \
         apt-get install -y -qq --no-install-recommends "${missing[@]}"
@@ -63,10 +86,10 @@ if has apt-get; then
 elif [ $# -gt 0 ]; then
     echo "this command needs Debian or Ubuntu, with these packages: $*" >&2
     exit 1
-elif has pkg-config && pkg-config --exists libcrypt libnghttp2 libsystemd yaml-0.1 zlib; then
+elif [ ${#redhat[@]} -eq 0 ]; then
     exit 0
 elif has dnf; then
-    announce "${redhat[@]}"
+    announce "dnf install" "${redhat[@]}"
     # Without this option, dnf 4 would wait silently and without a limit.
     run_when_unlocked dnf install -y -q "${redhat[@]}" --setopt=exit_on_lock=true || {
         echo "on CentOS Stream, RHEL and their relatives, some of these packages are in a" \

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Makes all files of a release in a new directory, and prints its path. The directory appears only
 # when it is complete. Fails if Debian has an update of a library in the program or of a package in
-# the image.
+# the image, or if the program has other Swift packages than those of packaging/tested-versions.txt.
 # Usage: scripts/release.sh [DIRECTORY]    (.build/releases/VERSION without it)
 #   RELEASE_KEY    a secret key of GnuPG, which signs SHA256SUMS and the RPM; no signatures without it
 # The variables of scripts/package.sh apply, too.
@@ -19,8 +19,13 @@ key=${RELEASE_KEY:-}
 scripts/install.sh debian-archive-keyring python3 ${key:+gnupg} >&2
 [ -z "$key" ] || gpg --list-secret-keys "$key" >/dev/null || fail "RELEASE_KEY: GnuPG has no secret key $key"
 
-ETCD_SWIFT_BINARY=${ETCD_SWIFT_BINARY:-$(scripts/build.sh)}
+if [ -z "$ETCD_SWIFT_BINARY" ]; then
+    scripts/requirements.sh release
+    scripts/versions.sh use >&2
+    ETCD_SWIFT_BINARY=$(scripts/build.sh)
+fi
 export ETCD_SWIFT_BINARY
+scripts/versions.sh check "$ETCD_SWIFT_BINARY"
 scripts/debian_archive.py check "$ETCD_SWIFT_BINARY"
 
 mkdir -p "$(dirname "$release")"

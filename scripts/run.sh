@@ -1,24 +1,44 @@
 #!/bin/bash
-# Installs what the build needs, builds the release program and starts one member on a data
-# directory below this folder. Flags are passed on: scripts/run.sh --name infra0
+# Checks this machine, installs the libraries for the build, builds the program, and starts one member
+# with its data in .run/.
+# Usage: scripts/run.sh [--unoptimised] [FLAG]...
+#   --unoptimised  for a first look: a quicker build of a slow program, which scripts/test.sh reuses
+# Other flags are passed to the member: scripts/run.sh --name infra0
 set -euo pipefail
 cd "$(dirname "$0")/.."
-if [ -x .build/release/etcd-swift ]; then
+# The minutes of CPU time for a first build, on a fast and on a slow machine.
+build=release least=20 most=50
+flags=()
+for flag; do
+    case $flag in
+    --unoptimi[sz]ed) build=debug least=10 most=30 ;;
+    -h | --help) exec sed -n '2,/^set /s/^# //p' scripts/run.sh ;;
+    *) flags+=("$flag") ;;
+    esac
+done
+program=$PWD/.build/$build/etcd-swift
+
+scripts/requirements.sh $build
+scripts/install.sh --build
+if [ -x "$program" ]; then
     echo "The program has been built before: this takes seconds, or minutes if its sources have changed."
 else
     # Further cores gain little, because the largest modules are compiled one after the other.
-    least=20 most=50 cores=$(nproc)
+    cores=$(nproc)
     used=$((cores < 4 ? cores : 4))
     echo "The first build takes $((least / used)) to $(((most + used - 1) / used)) minutes on this machine" \
         "($least to $most minutes of CPU time, cores: $cores). Later starts take seconds."
+    [ $build = debug ] || echo "For a quicker first look at a slow program, use scripts/run.sh --unoptimised."
 fi
-scripts/install.sh --build
-scripts/swift.sh build -c release --product etcd-swift
+scripts/swift.sh build -c $build --product etcd-swift || { scripts/versions.sh advise; exit 1; }
+
 data=${ETCD_DATA_DIR:-.run/default.etcd}
 mkdir -p "$(dirname "$data")"
 echo
+[ $build = release ] ||
+    echo "This program is unoptimised and SLOW. To measure it, run scripts/run.sh without --unoptimised."
 echo "Data directory: $data. In another terminal try:"
-echo "  $PWD/.build/release/etcd-swift ctl put greeting hello"
+echo "  $program ctl put greeting hello"
 echo "  curl http://127.0.0.1:2379/v2/keys/message -XPUT -d value='Hello world'"
 echo
-exec env ETCD_DATA_DIR="$data" .build/release/etcd-swift "$@"
+exec env ETCD_DATA_DIR="$data" "$program" "${flags[@]}"

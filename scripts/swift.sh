@@ -12,4 +12,5 @@ export ETCD_SWIFT_ROOT=$PWD
 identity=$({ stat -L -c '%n %s %Y' "$(command -v "$ETCD_SWIFT_CLANG")"; cat scripts/clang.sh; } | sha256sum)
 export CC=$PWD/.build/compilers/${identity:0:16}/clang
 mkdir -p "${CC%/*}" && ln -sf "$PWD/scripts/clang.sh" "$CC"
-exec swift "$@"
+# Our scripts read the files of this build system, even if a later Swift prefers another one.
+exec swift "${1:-build}" --build-system native "${@:2}"

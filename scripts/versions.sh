@@ -1,21 +1,30 @@
 #!/bin/bash
 # Package.swift allows ranges of versions, and packaging/tested-versions.txt has the tested ones.
-# Usage: scripts/versions.sh use|compare|record
-#   use      makes all later builds of this checkout use the tested versions; `swift package update` ends that
-#   compare  lists the packages of which this checkout uses an untested version, and fails if there is one
-#   record   writes the versions of this checkout into the file; run it after the tests have passed
+# Usage: scripts/versions.sh use|record|advise|check PROGRAM
+#   use     makes all later builds of this checkout use the tested versions; `swift package update` ends that
+#   record  writes the versions of this checkout into the file; run it after the tests have passed
+#   advise  after a failed build, says whether untested versions may be the reason
+#   check   fails if a program of scripts/build.sh contains an untested version
+# TESTED_VERSIONS names another file.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
-file=packaging/tested-versions.txt
+file=${TESTED_VERSIONS:-packaging/tested-versions.txt}
 fail() { echo "$*" >&2 && exit 1; }
 
-# Both print a line with the URL and the version of each package.
-tested() { sed '/^\(#\|$\)/d' $file; }
+# Each of these prints lines like "https://github.com/apple/swift-nio 2.101.2".
+tested() { sed '/^\(#\|$\)/d' "$file"; }
 resolved() {
-    [ -e Package.resolved ] || fail "this checkout has not chosen its versions yet; run swift package resolve"
-    awk -F'"' '$2 == "location" { url = $4 } ($2 == "version" || $2 == "branch") && $4 { print url, $4 }' \
-        Package.resolved
+    awk -F'"' '$2 == "location" { url = $4; sub(/\.git$/, "", url) }
+        $2 ~ /^(version|branch)$/ && $4 { print url, $4 }' Package.resolved
+}
+linked() { "$1" --version --verbose | sed -n 's|^Library: .* pkg:swift/\(.*\)@|https://\1 |p'; }
+
+# Fails with the advice $2 unless the file has all lines of $1.
+require_tested() {
+    local untested
+    untested=$(grep -vxFf <(tested) <<<"$1") || return 0
+    fail "These versions are not the tested ones of $file:"$'\n'"$untested"$'\n'"$2"
 }
 
 # Prints the entry of Package.resolved for the package at the URL $1 in the version $2.
@@ -25,31 +34,39 @@ pin() {
     # An annotated tag has a second line, with its commit.
     commit=$(tail -1 <<<"$tags" | cut -f1)
     [ -n "$commit" ] || fail "$1 has no version $2, which $file names"
-    printf '{\n"identity": "%s",\n"kind": "remoteSourceControl",\n"location": "%s",\n' "$(basename "$1" .git)" "$1"
+    printf '{\n"identity": "%s",\n"kind": "remoteSourceControl",\n"location": "%s",\n' "$(basename "$1")" "$1"
     printf '"state": {\n"revision": "%s",\n"version": "%s"\n}}' "$commit" "$2"
 }
 
-compare() {
-    local versions untested
-    versions=$(resolved)
-    untested=$(grep -vxFf <(tested) <<<"$versions") || return 0
-    fail "These versions are not in $file:"$'\n'"$untested"
-}
-
-case $* in
-use)
+case ${1:-}/$# in
+use/1)
     # `swift package resolve NAME --version` would first load the newest versions, which may be the broken ones.
     pins=
     while read -ru 3 url version; do pins+=${pins:+,}$(pin "$url" "$version"); done 3<<<"$(tested)"
     printf '{"pins": [%s],\n"version": 2}\n' "$pins" >Package.resolved
     swift package resolve
     # SwiftPM silently replaces a version that Package.swift does not allow.
-    compare
+    require_tested "$(resolved)" "Package.swift needs them. Test them, and run scripts/versions.sh record."
     ;;
-compare) compare ;;
-record)
-    text=$(grep '^#' $file && resolved)
-    echo "$text" >$file
+record/1)
+    [ -e Package.resolved ] || fail "this checkout has not been built yet; run the tests first"
+    text=$(grep '^#' "$file" && resolved)
+    echo "$text" >"$file"
     ;;
-*) echo "usage: scripts/versions.sh use|compare|record" >&2 && exit 2 ;;
+advise/1)
+    advice="To return to the tested versions, run scripts/versions.sh use, and then this command again."
+    if [ ! -e Package.resolved ]; then
+        echo "SwiftPM has not chosen its packages. Perhaps it cannot reach github.com" \
+            "(scripts/README.md#dependencies), or a release is broken that is newer than those of $file. $advice" >&2
+    elif (require_tested "$(resolved)" "$advice"); then
+        echo "The packages have the tested versions of $file. For a build that also has the tested" \
+            "compiler, use Docker (packaging/manual/install.md)." >&2
+    fi
+    ;;
+check/2)
+    versions=$(linked "$2")
+    [ -n "$versions" ] || fail "$2 does not list its libraries; build it with scripts/build.sh"
+    require_tested "$versions" "Run scripts/versions.sh use, and build $2 again."
+    ;;
+*) echo "usage: scripts/versions.sh use|record|advise|check PROGRAM" >&2 && exit 2 ;;
 esac

@@ -14,6 +14,7 @@ jobs:
       - uses: actions/checkout@v5
       # scripts/release.sh refuses libraries of which Debian has an update.
       - run: apt-get update && apt-get upgrade --yes
+      - run: scripts/versions.sh use
       - run: scripts/test.sh all
       - run: ETCD_SWIFT_BINARY=.build/portable/etcd-swift scripts/release.sh
       # The directory has the program's version, so another tag finds no files.

@@ -1,5 +1,8 @@
 """scripts/install.sh with stand-ins for the package managers, as scripts/run.sh calls it."""
 
+import os
+import shutil
+
 import pytest
 
 import harness
@@ -8,12 +11,14 @@ import harness
 @pytest.fixture
 def install(tmp_path):
     """install(*arguments, tool=status) runs the script on a system that has only these tools."""
-    def run(*arguments, wait="600", **tools):
+    def run(*arguments, wait="600", wrapper=(), **tools):
         for name, status in {"sudo": '"$("$@" >&2; echo $?)"', **tools}.items():
+            if status is None:
+                continue
             tool = tmp_path / name.replace("_", "-")
             tool.write_text(f'#!/bin/sh\necho "{name} $*" >&2\nexit {status}\n')
             tool.chmod(0o755)
-        return harness.run(["/bin/bash", str(harness.ROOT / "scripts/install.sh"), *arguments],
+        return harness.run([*wrapper, "/bin/bash", str(harness.ROOT / "scripts/install.sh"), *arguments],
                            environment={"PATH": str(tmp_path), "INSTALL_WAIT_SECONDS": wait})
     return run
 
@@ -32,6 +37,19 @@ def test_dnf_lacks_a_repository(install):
 def test_libraries_that_are_there_need_no_package_manager(install):
     done = install("--build", dnf=1, pkg_config=0)
     assert done.returncode == 0 and "dnf" not in done.stderr
+
+
+@pytest.mark.parametrize("sudo, reason", [(None, "sudo is not installed"), (1, "sudo has refused")])
+@pytest.mark.parametrize("manager, command", [("apt_get", "apt-get install"), ("dnf", "dnf install")])
+def test_user_is_told_what_root_must_do(install, sudo, reason, manager, command):
+    # In a user namespace without a mapping, the process is not root, but keeps its access to files.
+    wrapper = [shutil.which("unshare"), "--user"] if os.geteuid() == 0 else []
+    if harness.run([*wrapper, "true"]).returncode:
+        pytest.skip("needs user namespaces")
+    done = install("--build", wrapper=wrapper, sudo=sudo, **{manager: 0})
+    *_, explanation, advice = done.stderr.splitlines()
+    assert done.returncode == 1 and reason in explanation and command in advice and "libyaml-dev" in advice, done
+    assert install("--build", wrapper=wrapper, sudo=sudo, pkg_config=0).returncode == 0
 
 
 def test_packages_are_named(install):

@@ -45,8 +45,11 @@ def debian_libraries():
 def make_release(directory, versions, **variables):
     """Runs the command for `directory`/release, while Debian has `versions` beside the image's base."""
     require_tools(*(tool for tools in TOOLS.values() for tool in tools))
+    # The program under test may have newer Swift packages than the recorded ones.
+    tested = directory / "tested.txt"
+    tested.write_text("".join(url.replace("pkg:swift/", "https://").replace("@", " ") + "\n" for *_, url in libraries()))
     environment = debian_mirror.announcing(versions, directory) | {
-        "ETCD_SWIFT_BINARY": harness.OURS, "PACKAGE_FAST": "1"} | variables
+        "ETCD_SWIFT_BINARY": harness.OURS, "PACKAGE_FAST": "1", "TESTED_VERSIONS": str(tested)} | variables
     return harness.run([harness.ROOT / "scripts/release.sh", directory / "release"], seconds=600,
                        environment=environment)
 
@@ -177,6 +180,12 @@ def test_update_of_a_library_prevents_a_release(tmp_path):
     old = linked["zlib1g-dev"]
     text = refusal(tmp_path, linked | {"zlib1g-dev": f"{old}+deb12u9", "libyaml-dev": "0.1"})
     assert f"zlib1g-dev {old} -> {old}+deb12u9" in text and "libyaml-dev" not in text
+
+
+def test_untested_swift_package_prevents_a_release(tmp_path):
+    (tmp_path / "older.txt").write_text("https://github.com/apple/swift-nio 2.0.0\n")
+    text = refusal(tmp_path, debian_libraries(), TESTED_VERSIONS=str(tmp_path / "older.txt"))
+    assert "apple/swift-nio 2." in text and "scripts/versions.sh use" in text
 
 
 def test_update_of_the_base_prevents_a_release(tmp_path):
