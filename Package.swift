@@ -7,6 +7,7 @@ import PackageDescription
 let package = Package(
     name: "etcd-swift",
     products: [.executable(name: "etcd-swift", targets: ["etcd-swift"])],
+    // If a newer release breaks the build, see packaging/tested-versions.txt.
     dependencies: [
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
@@ -703,14 +704,14 @@ nonisolated var fuzzing: [SwiftSetting] {
     fuzzes ? [.unsafeFlags([sanitizers, "-O", "-assert-config", "Debug"])] : []
 }
 
-/// The compiler settings of all our targets.
+/// The compiler settings of all our targets. A warning fails scripts/test.sh and CI, but not the
+/// build, because any release of Swift or of a dependency may add one.
 nonisolated var settings: [SwiftSetting] {
     [
         .swiftLanguageMode(.v6),
         .enableUpcomingFeature("ExistentialAny"),
         .enableUpcomingFeature("MemberImportVisibility"),
         .enableUpcomingFeature("InternalImportsByDefault"),
-        .treatAllWarnings(as: .error),
         // By default, SwiftPM does not inline `package` code, which costs 10 to 15 % of a put.
         .unsafeFlags(["-cross-module-optimization"], .when(configuration: .release)),
     ]

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Holds the tree against the rules of Sources/README.md: layering, forbidden code, sizes, links,
-# patches, format; and checks the console's JavaScript. Fast; runs before anything is built.
+# patches, format; and checks the console's JavaScript. Fast; needs no build.
 # Usage: scripts/lint.sh [--no-format]
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -42,7 +42,7 @@ run_tests() {
 }
 
 scripts/install.sh --build strace
-# The simulator's seeds would take hours in a debug build; scripts/test.sh runs them without patches.
+# The simulator's seeds would take hours in a debug build; CI runs them without patches.
 declare -A has_passed
 for name; do
     select_tests "$name"

@@ -19,4 +19,4 @@ jobs:
           path: ~/.cache/etcd-swift
           key: objects-${{ hashFiles('Package.swift') }}
           restore-keys: objects-
-      - run: scripts/test.sh
+      - run: bash .ci/run

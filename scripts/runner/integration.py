@@ -2,6 +2,7 @@
 
 import json
 import os
+import pathlib
 import re
 import tempfile
 
@@ -32,17 +33,23 @@ def side_by_side():
             "--max-worker-restart=0"]
 
 
-def compile_tests(folders, environment):
+def smoke_files():
+    """Returns the files with smoke tests. The others may import packages that this run has not installed."""
+    return sorted(path.relative_to(FOLDER) for path in pathlib.Path(FOLDER).glob("*/test_*.py")
+                  if "mark.smoke" in path.read_text())
+
+
+def compile_tests(paths, environment):
     """Fills `__pycache__`. Otherwise every process of pytest compiles all tests, which takes each three seconds.
     The run itself reports the errors."""
-    commands.run([PYTEST, "--collect-only", "-qq", *(f"{FOLDER}/{folder}" for folder in folders)], captures=True,
+    commands.run([PYTEST, "--collect-only", "-qq", *(f"{FOLDER}/{path}" for path in paths)], captures=True,
                  environment={**environment, "PYTHONDONTWRITEBYTECODE": ""})
 
 
-def run(stage, folders, markers, environment, options=(), may_be_empty=False):
-    """Runs the tests of `folders` that the expression `markers` selects."""
+def run(stage, paths, markers, environment, options=(), may_be_empty=False):
+    """Runs the tests of `paths`, which are below FOLDER, that the expression `markers` selects."""
     words = [PYTEST, "-q", "-rfE", "--continue-on-collection-errors", "-m", markers, *options,
-             *(f"{FOLDER}/{folder}" for folder in folders)]
+             *(f"{FOLDER}/{path}" for path in paths)]
     with tempfile.NamedTemporaryFile("r") as log:
         error = commands.run([*words, f"--report-log={log.name}"], LIMIT_SECONDS, environment=environment).error
         reports = [json.loads(line) for line in log if line.endswith("\n")]

@@ -26,6 +26,7 @@ FOLDERS = {
 }
 # What only the long tests of a folder need.
 LONG_FOLDERS = {"operations": "fish zsh", "packages": "busybox-static fish gnupg lintian rpmlint skopeo zsh"}
+SMOKE = ["curl", "openssl", "python3-venv"]
 PORTABLE_PROGRAM = ["binutils", "libjemalloc-dev"]
 # Debian has neither Helm nor an API server, so they come from conda-forge: by the names of their programs.
 KUBERNETES = {"helm": "kubernetes-helm=4.2", "kube-apiserver": "kubernetes-server=1.34",
@@ -81,8 +82,9 @@ def may_install():
 
 
 def has_python_for_tests():
-    return sys.version_info >= (3, 11) and not commands.run(
-        ["python3", "-c", "import ensurepip"], captures=True).error
+    """Returns whether scripts/venv.sh can do its work without installing a system package."""
+    return sys.version_info >= (3, 11) and any(
+        not commands.run(["python3", "-c", f"import {module}"], captures=True).error for module in ("ensurepip", "pip"))
 
 
 def missing_kubernetes(has_long_tests):

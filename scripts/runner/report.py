@@ -43,6 +43,8 @@ class Report:
         self.stages = []
         # Sentences about what has not run, and why.
         self.omissions = []
+        # Lines that follow the failures.
+        self.advice = ""
         # Holds the failures that belong to no stage.
         self._whole = Stage("run")
 
@@ -52,7 +54,7 @@ class Report:
     @contextlib.contextmanager
     def stage(self, name):
         """Announces a stage, and measures its time."""
-        print(f"\n=== {name}")
+        print(f"\n=== {name}, at {duration(time.monotonic() - self.began).strip()}")
         stage, began = Stage(name), time.monotonic()
         self.stages.append(stage)
         try:
@@ -78,4 +80,4 @@ class Report:
             print(f"Skipped {skips.count(reason)}: {reason}")
         for failure in self.failures:
             print(f"FAILED: {failure.reason}\n    {failure.command}")
-        print(counts([*self.stages, self._whole]))
+        print(self.advice + counts([*self.stages, self._whole]))

@@ -15,16 +15,16 @@ TARGET_SECONDS = 1800
 PROGRAM_SECONDS = 300
 
 
-def run(stage, omitted_targets=()):
+def run(stage):
     listing = commands.run([*PROGRAM, "--list-tests"], TARGET_SECONDS, captures=True)
-    targets = sorted({*re.findall(r"(?m)^(\w+)\.", listing.output)} - {*omitted_targets})
+    targets = sorted({*re.findall(r"(?m)^(\w+)\.", listing.output)})
     if listing.error or not targets:
         print(listing.output)
         stage.fail(f"cannot list the Swift tests: {listing.error or 'there are none'}", "scripts/swift.sh test list")
         return
     with concurrent.futures.ThreadPoolExecutor(commands.CORES) as pool:
-        for target in pool.map(lambda name: Target(name).run(), targets):
-            target.add_to(stage)
+        for number, target in enumerate(pool.map(lambda name: Target(name).run(), targets), 1):
+            target.add_to(stage, f"[{number}/{len(targets)}]")
 
 
 def run_programs(stage):
@@ -57,9 +57,10 @@ class Target:
         self.seconds = time.monotonic() - began
         return self
 
-    def add_to(self, stage):
+    def add_to(self, stage, progress):
         passed = len(self.started - self.problems.keys())
-        print(f"{self.output}{self.name}: {passed} of {len(self.started)} tests have passed in {self.seconds:.0f} s")
+        print(f"{self.output}{progress} {self.name}: {passed} of {len(self.started)} tests have passed "
+              f"in {self.seconds:.0f} s")
         stage.passed += passed
         stage.skips += self.skips.values()
         for test, problem in self.problems.items():

@@ -58,12 +58,14 @@ def test_blocks_that_run_elsewhere():
     """test_migrate_script.py runs these runbooks, and CI runs the command that runs this test."""
     for name in RUNBOOKS:
         assert COMMANDS[name] == re.sub(r"\A#.*\n", "", documents.NAMED[name].commands)
-    assert (harness.ROOT / ".ci/run").read_text().endswith(f" exec {COMMANDS['test']}")
+    assert f"\n{COMMANDS['test'].strip()} | " in (harness.ROOT / ".ci/run").read_text()
 
 
 def test_first_five_minutes(terminal, tmp_path):
     shutil.copytree(harness.ROOT / "scripts", tmp_path / "scripts")
     (tmp_path / "scripts/swift.sh").write_text(SWIFT)
+    # The stand-in needs neither Swift nor its memory and disk space.
+    (tmp_path / "scripts/requirements.sh").write_text("#!/bin/sh\n")
     first, second = terminal("first"), terminal("second")
     first.enter(COMMANDS["run"])
     wait_for_member(second)

@@ -1,11 +1,13 @@
 """scripts/test.sh in a tree of its own, where stand-ins take the place of the builds and the installation."""
 
+import functools
 import os
 import pathlib
 import re
 import shutil
 import subprocess
 import sys
+import tempfile
 
 import pytest
 
@@ -36,11 +38,11 @@ sys.exit(status)
 STAND_INS = {
     "scripts/install.sh": '[ "$1" = --list ] || echo "installing $*" && [ "$1" = --list ] && shift; '
                           'for name; do case " $MISSING " in *" $name "*) echo "$name" ;; esac; done',
-    **{f"scripts/{name}.sh": 'echo "$0 $*"' for name in ("lint", "swift", "build", "venv")},
+    **{f"scripts/{name}.sh": 'echo "$0 $*"' for name in ("lint", "swift", "build", "venv", "requirements")},
     ".build/debug/etcd-swift": "", ".build/debug/EmbeddedReplica": "echo start 2",
     ".build/release/etcd-sim": "echo '2 passed, 0 failed'", ".build/release/etcd-swift": "",
     ".build/portable/etcd-swift": "", ".build/venv/bin/pytest": f'exec {sys.executable} -m pytest "$@" -n 1',
-    "bin/swift": "", "bin/apt-get": "", "bin/sudo": "", "bin/python3": f'exec {sys.executable} "$@"'}
+    "bin/apt-get": "", "bin/sudo": "", "bin/python3": f'exec {sys.executable} "$@"'}
 PASSING = """
 import pytest
 def test_passes(): pass
@@ -63,12 +65,33 @@ def test_passes(): pass
 """
 
 
+@functools.cache
+def compiler_output(*words):
+    return subprocess.check_output(["swiftc", *words], stderr=subprocess.DEVNULL, text=True)
+
+
+@functools.cache
+def diagnostics(code):
+    """Returns the file of diagnostics that the real compiler writes for this code."""
+    with tempfile.TemporaryDirectory() as folder:
+        pathlib.Path(folder, "A.swift").write_text(code)
+        compiler_output("-frontend", "-typecheck", "-parse-stdlib", f"{folder}/A.swift",
+                        "-serialize-diagnostics-path", f"{folder}/A.dia")
+        return pathlib.Path(folder, "A.dia").read_bytes()
+
+
 class Tree:
     def __init__(self, root):
         self.root = root
         shutil.copytree(harness.ROOT / "scripts", root / "scripts")
         for name, body in STAND_INS.items():
             self.program(name, body)
+        self.program("bin/swift", f"echo '{compiler_output('-print-target-info')}'")
+        for build in ("debug", "release"):
+            for product in ("etcd-swift", "etcd-sim", "etcd-swiftPackageTests", "EmbeddedReplica"):
+                self.write(f".build/{build}/{product}.product/Objects.LinkFileList", f"'{root}/M.build/A.swift.o'")
+        for name in ("A", "M"):
+            self.compile(name, "")
         self.write(".build/debug/etcd-swiftPackageTests.xctest", SWIFT_TESTS)
         for name in ("conftest.py", "pytest.ini", "support/harness.py", "support/rawhttp.py", "support/skips.py"):
             self.write(f"Tests/IntegrationTests/{name}", (pathlib.Path(__file__).parents[1] / name).read_text())
@@ -79,6 +102,11 @@ class Tree:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
         path.chmod(0o755)
+
+    def compile(self, name, code):
+        """Records the diagnostics of the file "A", which a debug build has, or of its module "M"."""
+        (self.root / "M.build").mkdir(exist_ok=True)
+        (self.root / f"M.build/{name}.dia").write_bytes(diagnostics(code))
 
     def program(self, name, body):
         self.write(name, f"#!/bin/sh\n{body}\n")
@@ -126,7 +154,8 @@ def test_one_run_shows_all_failures(tree):
 def test_failed_build_hides_only_its_own_tests(tree):
     tree.program("scripts/swift.sh", '[ "$2" != --build-tests ]')
     code, output = tree.run("scripts/test.sh swift simulation")
-    assert "Left out: the Swift tests, because their build has failed" in output
+    assert "Left out: the tests of the debug build, because the debug build has failed" in output
+    assert "packaging/tested-versions.txt" in output.partition("=== summary")[2]
     assert code == 1 and output.endswith("\n10 passed, 1 failed, 0 skipped\n"), output
 
 
@@ -152,18 +181,50 @@ def test_without_root(tree):
     assert code == 1 and "nothing may be left out" in output
 
 
-def test_quick_installs_nothing_and_needs_no_release_build(tree):
-    code, output = tree.run("scripts/test.sh quick", MISSING="ccache",
-                            SWIFT_TESTS="A.Suite/passes SimulationTests.Suite/fails")
-    assert code == 0 and "lint.sh" in output and "installing" not in output and "release" not in output, output
-    code, output = tree.run("scripts/test.sh quick", MISSING="--build")
-    assert code == 1 and "scripts/install.sh --build" in output
+def test_default_run_installs_little_and_needs_no_release_build(tree):
+    # In two parts, because the runner searches the test files for this marker.
+    tree.write("Tests/IntegrationTests/v2/test_chosen.py", "import os, pytest\n@pytest.mark." + """smoke
+def test_chosen(): assert os.environ["ETCD_SWIFT_BINARY"].endswith("/debug/etcd-swift")
+def test_other(): assert False""")
+    tree.write("Tests/IntegrationTests/v2/test_other.py", "import a_package_that_is_not_installed")
+    code, output = tree.run("scripts/test.sh", MISSING="ccache chromium nginx etcd-server libjemalloc-dev")
+    assert "which takes root: ccache\n" in output and "lint.sh" in output and "release" not in output, output
+    assert code == 0 and output.endswith("\n4 passed, 0 failed, 0 skipped\n"), output
+
+
+def test_nothing_is_built_on_a_machine_that_cannot_build(tree):
+    tree.program("scripts/install.sh", '[ "$1" = --list ] && echo libyaml-dev')
+    code, output = tree.run("scripts/test.sh")
+    assert code == 1 and "scripts/install.sh --build" in output and "swift.sh" not in output, output
+    tree.program("scripts/requirements.sh", "exit 1")
+    code, output = tree.run("scripts/test.sh")
+    assert code == 1 and "install" not in output and "swift.sh" not in output, output
+
+
+@pytest.mark.parametrize("stage, name, passed", [("swift", "A", 3), ("simulation", "M", 10)])
+def test_warning_of_an_earlier_build_is_a_failure(tree, stage, name, passed):
+    tree.compile("Deleted", '#warning("long gone")')
+    tree.compile(name, "@available(*, deprecated) func old() {}\nold()")
+    code, output = tree.run(f"scripts/test.sh {stage}")
+    assert "A.swift:2: warning: 'old()' is deprecated" in output and "tested-versions.txt" in output, output
+    assert code == 1 and output.endswith(f"\n{passed} passed, 1 failed, 0 skipped\n"), output
+    (tree.root / f"M.build/{name}.dia").unlink()
+    assert "FAILED: cannot read the compiler's warnings" in tree.run(f"scripts/test.sh {stage}")[1]
+
+
+@pytest.mark.parametrize("failing", ["", "shipped", "neither"])
+def test_ci_speaks_for_both_commands(tree, failing):
+    tree.write(".ci/run", (harness.ROOT / ".ci/run").read_text())
+    tree.program("scripts/test.sh", f"""[ "$CI $*" != "true {failing}" ]; failed=$?
+        echo "2 passed, $failed failed, 1 skipped"; exit $failed""")
+    code, output = tree.run(".ci/run")
+    assert code == (failing != "neither") and output.endswith(f"\n4 passed, {code} failed, 2 skipped\n"), output
 
 
 def test_lint_of_javascript_is_skipped_only_outside_ci(tree):
     tree.program("scripts/lint.sh", "exec scripts/javascript.sh check")
     tree.program("scripts/venv.sh", 'mkdir -p ".build/venv-$1/bin" && ln -s /bin/echo ".build/venv-$1/bin/deno"')
-    code, output = tree.run("scripts/test.sh quick")
+    code, output = tree.run("scripts/lint.sh")
     assert code == 0 and "skipped the console's JavaScript" in output, output
     assert tree.run("scripts/lint.sh", CI="true")[0] == 1
     code, output = tree.run("scripts/test.sh lint", CI="true")
