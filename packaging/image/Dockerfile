@@ -3,8 +3,9 @@
 # See packaging/manual/containers.md for the arguments, and install.md for the packages.
 # This file uses only instructions that Docker's classic builder, BuildKit and Podman all know.
 
-ARG SWIFT_IMAGE=docker.io/library/swift:6.3.1-bookworm
-FROM ${SWIFT_IMAGE} AS program
+# An empty argument means the default, because docker-compose 1.x passes unset variables as empty.
+ARG SWIFT_IMAGE=""
+FROM ${SWIFT_IMAGE:-docker.io/library/swift:6.3.1-bookworm} AS program
 
 # Old engines deny the system call clone3, and apt and Swift would fail with misleading errors.
 RUN perl -Mthreads -e 'threads->create(sub {})->join' || { \
@@ -12,16 +13,16 @@ RUN perl -Mthreads -e 'threads->create(sub {})->join' || { \
         "or see packaging/manual/containers.md#old-engines" >&2; exit 1; }
 
 # The program contains the C library of this stage, so the stage needs Debian's security updates.
-ARG DEBIAN_MIRROR=http://deb.debian.org
+ARG DEBIAN_MIRROR=""
 ENV DEBIAN_SOURCES=/etc/apt/image.list
 COPY packaging/image/sources.list ${DEBIAN_SOURCES}
-RUN mirror=${DEBIAN_MIRROR%/} \
+RUN mirror=${DEBIAN_MIRROR:-http://deb.debian.org} && mirror=${mirror%/} \
     && find /etc/apt -type f \( -name '*.list' -o -name '*.sources' \) \
         -exec sed -i "s|http://deb.debian.org|${mirror%/debian}|" {} + \
     && apt-get update --error-on=any \
     && DEBIAN_FRONTEND=noninteractive apt-get upgrade --yes
 
-ARG GITHUB_MIRROR
+ARG GITHUB_MIRROR=""
 RUN [ -z "$GITHUB_MIRROR" ] || git config --global "url.${GITHUB_MIRROR%/}/.insteadOf" https://github.com/
 
 # A change to these files repeats the compilation. SwiftPM requires the sources of the tests, too.

@@ -48,6 +48,11 @@ def test_no_instruction_needs_buildkit():
     assert not re.findall(r"(?m)^(?:RUN|COPY|FROM) --(?!from=).*|<<|^# *syntax", DOCKERFILE)
 
 
+def test_empty_argument_is_the_default():
+    """docker-compose 1.x passes an unset variable as an empty argument."""
+    assert re.findall(r'(?m)^ARG (\w+)=""$', DOCKERFILE) == ARGUMENTS
+
+
 def test_compose_builds_once_and_pulls_nothing():
     path = harness.ROOT / re.search(r"(?m)^COMPOSE_FILE=(.*)", (harness.ROOT / ".env").read_text())[1]
     assert path.parent == IMAGE, "the directory names the project and its volumes"
@@ -66,7 +71,7 @@ def test_documents_agree_with_the_dockerfile():
     assert documents.NAMED["docker-compose"].commands in (harness.ROOT / "README.md").read_text()
     mirrors = tutorial.NAMED["docker-mirrors"]
     assert re.findall(r"--build-arg (\w+)", mirrors) == ARGUMENTS
-    assert re.search(r"swift:\S+", DOCKERFILE)[0] in mirrors
+    assert re.search(r"swift:[\w.-]+", DOCKERFILE)[0] in mirrors
     target = re.search(r"--target (\w+)", tutorial.NAMED["docker-packages"])[1]
     assert f" AS {target}\n" in DOCKERFILE
 
