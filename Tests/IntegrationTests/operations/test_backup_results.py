@@ -45,7 +45,8 @@ def await_log(member, text):
 
 def test_backups_on_the_data_disk(disk, closing):  # noqa: F811
     """The backups rotate in what the member leaves, although the WAL has yet to grow."""
-    harness.run([*disk.wrapper(), "mount", "-o", "remount,size=512m", disk.place], check=True)
+    # Without root, the old options name an owner that the user namespace does not know.
+    harness.run([*disk.wrapper(), "mount", "--options-mode=ignore", "-o", "remount,size=512m", disk.place], check=True)
     member = closing(harness.Member("infra0", flags=backing_up(f"file://{disk.place}/b", "168")))
     member.data_dir, member.wrapper = f"{disk.place}/data", disk.wrapper()
     put(member.start().wait_ready(), 5, os.urandom(1 << 20))

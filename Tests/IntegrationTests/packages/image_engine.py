@@ -14,6 +14,8 @@ import subprocess
 import sys
 import tempfile
 
+import pytest
+
 import harness
 from remote import Remote
 
@@ -57,7 +59,8 @@ class Network:
         self.holder = subprocess.Popen(
             ["unshare", "--net", "sh", "-c", "ip link set lo up && echo up && exec sleep 3600"],
             stdout=subprocess.PIPE, text=True, preexec_fn=harness._die_with_parent)
-        assert self.holder.stdout.readline() == "up\n"
+        if self.holder.stdout.readline() != "up\n":
+            pytest.skip("needs ip (Debian's iproute2), and the permission to create network namespaces")
         self.inside = ["nsenter", f"--net=/proc/{self.holder.pid}/ns/net"]
 
     def run(self, *words):

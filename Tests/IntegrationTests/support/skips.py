@@ -15,7 +15,7 @@ import harness
 SUBPROCESS = pathlib.Path(subprocess.__file__)
 # The modules of requirements.txt. A failed import of any other one is a mistake in a test.
 MODULES = {"aetcd", "cyclonedx", "etcd", "etcd3", "etcd3gw", "flask", "flask_cors", "google", "grpc", "h2", "hpack",
-           "moto", "yaml"}
+           "moto", "packageurl", "yaml"}
 
 EVERYWHERE = [
     # Releases of etcd that neither Debian nor PyPI has. ETCD_REFERENCE_3_7 and the like name them.
