@@ -25,15 +25,13 @@ as_root() { if [ "$EUID" -eq 0 ]; then "$@"; else sudo "$@"; fi; }
 
 # Ends the script unless it is to install the packages after $1, and may do so. $1 is the command for root.
 announce() {
-    local command=$1 reason
+    local command=$1 reason="sudo is not installed"
     shift
     if $only_lists; then echo "$*" && exit 0; fi
-    if [ "$EUID" -ne 0 ] && ! has sudo; then
-        reason="sudo is not installed"
-    elif echo "installing $*" && ! as_root /bin/true; then
+    if [ "$EUID" -eq 0 ] || has sudo; then
+        echo "installing $*"
+        if [ "$EUID" -eq 0 ] || sudo --list "${command%% *}" >/dev/null; then return; fi
         reason="sudo has refused"
-    else
-        return 0
     fi
     echo "Packages are missing, which only root can install, and $reason." \
         "Run this command as root, or ask an administrator to, and then try again:" >&2

@@ -73,7 +73,7 @@ folder=$PWD/.build
 is_first=false disk=0
 for build; do
     [ ! -x ".build/$build/etcd-swift" ] || continue
-    size=disk_$build present=$(du -sm ".build/$build/" 2>/dev/null | cut -f1 || true)
+    size=disk_$build present=$(du -smc .build/*-linux-*/"$build" 2>/dev/null | tail -1 | cut -f1 || true)
     is_first=true disk=$((disk + ${!size} - ${present:-0}))
 done
 if $is_first; then

@@ -53,16 +53,21 @@ class Run:
         tests_packages = "packages" in self.folders
         self.kubernetes = machine.missing_kubernetes(self.has_long_tests) if tests_packages else []
         self.makes_debian = tests_packages and machine.IS_DEBIAN and machine.IS_ROOT
+        self.needs_pytest = bool(self.folders) or "smoke" in self.chosen
         self.has_pytest = False
 
     def run(self):
         with self.report.stage("system packages") as stage:
             if not self.prepare_machine(stage):
                 return
+        has_python = machine.has_python_for_tests()
+        if self.needs_pytest and not has_python:
+            self.report.omit("the integration tests, because they need Python 3.11 or later, with python3-venv or pip")
         # A build often has work for only one core, so other stages run beside it. The integration tests
         # need the whole machine.
         with concurrent.futures.ThreadPoolExecutor(1) as background:
-            tasks = [background.submit(self.install_tools)]
+            # Without these tools, the lint says what it skips, or fails with CI=true.
+            tasks = [background.submit(self.install_tools)] if has_python else []
             if "lint" in self.chosen:
                 tasks.append(background.submit(self.lint))
             has_debug_build = self.chosen & {"swift", "smoke"} and self.build(
@@ -114,26 +119,19 @@ class Run:
         if needs_libraries or packages and machine.may_install():
             return commands.step(stage, "scripts/install.sh", *wanted) or not needs_libraries
         if packages:
-            self.report.omissions.append(f"the installation of {' '.join(packages)}, which takes root or sudo")
+            self.report.omit(f"the installation of {' '.join(packages)}, which takes root or sudo")
         return True
 
     def install_tools(self):
         """Installs what only the tests need, and no build."""
-        needs_pytest = self.folders or "smoke" in self.chosen
-        if not machine.has_python_for_tests():
-            # Without Deno, the lint says what it skips, or fails with CI=true.
-            if needs_pytest:
-                self.report.omissions.append(
-                    "the integration tests, because they need Python 3.11 or later, with python3-venv or pip")
-            return
         with self.report.stage("test tools") as stage:
             if "lint" in self.chosen:
                 commands.step(stage, "scripts/venv.sh", "lint", captures=True)
-            if not needs_pytest:
+            if not self.needs_pytest:
                 return
             self.has_pytest = commands.step(stage, "scripts/venv.sh", *["smoke"] * (not self.folders), captures=True)
             if not self.has_pytest:
-                self.report.omissions.append("the integration tests, because their Python packages are missing")
+                self.report.omit("the integration tests, because their Python packages are missing")
                 return
             if self.kubernetes:
                 machine.install_kubernetes(stage, self.kubernetes)
@@ -152,7 +150,7 @@ class Run:
             if is_built := commands.step(stage, *words):
                 compiler_warnings.check(stage, configuration, products)
             else:
-                self.report.omissions.append(f"{tests}, because the {name} has failed")
+                self.report.omit(f"{tests}, because the {name} has failed")
         if stage.failures:
             self.report.advice = commands.run(["scripts/versions.sh", "advise"], captures=True).output
         return is_built
@@ -173,12 +171,12 @@ class Run:
     def build_program(self):
         """Sets `program`, and returns whether it exists."""
         if self.program:
-            self.report.omissions.append(f"the release build, because ETCD_SWIFT_BINARY names {self.program}")
+            self.report.omit(f"the release build, because ETCD_SWIFT_BINARY names {self.program}")
             return True
         if machine.IS_DEBIAN and not machine.missing(*machine.PORTABLE_PROGRAM):
             self.program = ".build/portable/etcd-swift"
             return self.build("release build", "the integration tests", "release", ["etcd-swift"], "scripts/build.sh")
-        self.report.omissions.append(
+        self.report.omit(
             f"the portable program, which needs Debian with {' and '.join(machine.PORTABLE_PROGRAM)}; "
             "the ordinary one takes its place")
         self.program = ".build/release/etcd-swift"
@@ -189,7 +187,7 @@ class Run:
         with self.report.stage("smoke tests") as stage:
             files = integration.smoke_files()
             integration.compile_tests(files, environment)
-            integration.run(stage, files, "smoke", environment, integration.side_by_side())
+            integration.run(stage, files, "smoke and not long and not alone", environment, integration.side_by_side())
 
     def test_program(self):
         environment = {"ETCD_SWIFT_BINARY": os.path.abspath(self.program)}
@@ -224,6 +222,8 @@ def main(words):
         report.fail("the run was interrupted", repetition)
     if os.environ.get("CI") == "true" and report.omissions and not report.failures:
         report.fail("with CI=true, nothing may be left out", f"CI=true {repetition}")
+    if run.needs_pytest and not report.failures and not any(stage.passed for stage in report.stages):
+        report.fail("no test has run", repetition)
     report.print_summary()
     return 1 if report.failures else 0
 

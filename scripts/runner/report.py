@@ -51,6 +51,11 @@ class Report:
     def fail(self, reason, command):
         self._whole.fail(reason, command)
 
+    def omit(self, omission):
+        """Says at once, and again in the summary, what is left out."""
+        print(f"This run leaves out {omission}.")
+        self.omissions.append(omission)
+
     @contextlib.contextmanager
     def stage(self, name):
         """Announces a stage, and measures its time."""

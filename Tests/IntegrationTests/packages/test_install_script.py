@@ -12,7 +12,7 @@ import harness
 def install(tmp_path):
     """install(*arguments, tool=status) runs the script on a system that has only these tools."""
     def run(*arguments, wait="600", wrapper=(), **tools):
-        for name, status in {"sudo": '"$("$@" >&2; echo $?)"', **tools}.items():
+        for name, status in {"sudo": '"$([ $1 = --list ] || "$@" >&2; echo $?)"', **tools}.items():
             if status is None:
                 continue
             tool = tmp_path / name.replace("_", "-")

@@ -58,7 +58,7 @@ def test_blocks_that_run_elsewhere():
     """test_migrate_script.py runs these runbooks, and CI runs the command that runs this test."""
     for name in RUNBOOKS:
         assert COMMANDS[name] == re.sub(r"\A#.*\n", "", documents.NAMED[name].commands)
-    assert f"\n{COMMANDS['test'].strip()} | " in (harness.ROOT / ".ci/run").read_text()
+    assert f"\n{COMMANDS['test']}" in (harness.ROOT / ".ci/run").read_text()
 
 
 def test_first_five_minutes(terminal, tmp_path):

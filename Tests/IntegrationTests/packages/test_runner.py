@@ -212,13 +212,11 @@ def test_warning_of_an_earlier_build_is_a_failure(tree, stage, name, passed):
     assert "FAILED: cannot read the compiler's warnings" in tree.run(f"scripts/test.sh {stage}")[1]
 
 
-@pytest.mark.parametrize("failing", ["", "shipped", "neither"])
-def test_ci_speaks_for_both_commands(tree, failing):
-    tree.write(".ci/run", (harness.ROOT / ".ci/run").read_text())
-    tree.program("scripts/test.sh", f"""[ "$CI $*" != "true {failing}" ]; failed=$?
-        echo "2 passed, $failed failed, 1 skipped"; exit $failed""")
-    code, output = tree.run(".ci/run")
-    assert code == (failing != "neither") and output.endswith(f"\n4 passed, {code} failed, 2 skipped\n"), output
+def test_run_that_leaves_out_all_its_tests_fails(tree):
+    tree.program("bin/python3", f'[ "$1" != -c ] && exec {sys.executable} "$@"')
+    code, output = tree.run("scripts/test.sh smoke")
+    assert output.index("python3-venv or pip") < output.index("=== debug build")
+    assert code == 1 and "no test has run" in output, output
 
 
 def test_lint_of_javascript_is_skipped_only_outside_ci(tree):

@@ -114,7 +114,7 @@ def test_broken_upstream_release(script, tmp_path):
     (tmp_path / ".gitconfig").write_text(f'[url "{upstream}"]\ninsteadOf = {url}\n')
     real = f"env GIT_CONFIG_GLOBAL={tmp_path}/.gitconfig PATH='{os.environ['PATH']}'"
     tools = {"git": f'exec {real} git "$@"',
-             "swift": f'unset CC; exec {real} swift "$@" --cache-path {tmp_path}/cache'}
+             "swift": f'unset CC; exec {real} swift "$@" --cache-path $PWD/cache --security-path $PWD/security'}
     tested = tmp_path / "tested.txt"
     tested.write_text(f"# A comment.\n{url} 1.0.0\n")
 
@@ -139,7 +139,8 @@ class Clone:
     def __init__(self, directory, name):
         self.root, self.cache, self.calls = directory / name, directory / "cache", directory / "calls"
         self.sources = self.root / ".build/checkouts/library"
-        self.sources.mkdir(parents=True)
+        (self.sources / ".git").mkdir(parents=True)
+        (self.sources / ".git/HEAD").write_text("a commit")
         shutil.copytree(harness.ROOT / "scripts", self.root / "scripts")
         (self.sources / "value.c").write_text('#include "value.h"\nconst char value[] = VALUE;\n')
         self.define("first")
@@ -178,6 +179,8 @@ def test_cache_serves_other_clones_and_is_never_stale(tmp_path):
     # SwiftPM decides by this list whether an object is out of date.
     assert str(first.root) not in (second.root / "value.d").read_text()
     assert second.compile("-O2", "-fPIC")[1] is False
+    (second.sources / ".git/HEAD").write_text("another commit")
+    assert second.compile("-O2")[1] is False
     second.define("changed")
     assert b"changed" in second.compile("-O2")[0]
     with first.compiler.open("a") as compiler:
