@@ -2,8 +2,10 @@
 # Builds the portable program, which needs no library of its host, and prints its path. This is the
 # file that `scripts/test.sh shipped` tests and that scripts/package.sh packs. Its symbols are beside
 # it, in etcd-swift.debug, and so are the notices of its libraries, in etcd-swift.notices.
+[ -n "${BASH:-}" ] || exec bash "$0" "$@"
 set -euo pipefail
 cd "$(dirname "$0")/.."
+[ $# -eq 0 ] || { echo "usage: scripts/build.sh (it has no options)" >&2 && exit 2; }
 scripts/requirements.sh release
 scripts/install.sh --build binutils libjemalloc-dev python3 >&2
 linked=.build/release/etcd-swift

@@ -20,17 +20,19 @@ else
     # BoringSSL needs the headers of the C++ library, which Swift itself does not.
     compgen -G '/usr/include/c++/*/memory' >/dev/null || debian+=(g++) redhat+=(gcc-c++)
 fi
+[[ " $*" != *" -"* ]] || { echo "usage: scripts/install.sh [--list] [--build] [PACKAGE]..." >&2 && exit 2; }
 
 as_root() { if [ "$EUID" -eq 0 ]; then "$@"; else sudo "$@"; fi; }
 
-# Ends the script unless it is to install the packages after $1, and may do so. $1 is the command for root.
+# Ends the script unless it is to install the packages after $2, and may run the program $1 as root.
+# $2 is the command for an administrator.
 announce() {
-    local command=$1 reason="sudo is not installed"
-    shift
+    local program=$1 command=$2 reason="sudo is not installed"
+    shift 2
     if $only_lists; then echo "$*" && exit 0; fi
     if [ "$EUID" -eq 0 ] || has sudo; then
         echo "installing $*"
-        if [ "$EUID" -eq 0 ] || sudo --list "${command%% *}" >/dev/null; then return; fi
+        if [ "$EUID" -eq 0 ] || sudo --list "$program" >/dev/null; then return; fi
         reason="sudo has refused"
     fi
     echo "Packages are missing, which only root can install, and $reason." \
@@ -68,8 +70,9 @@ install_by_apt() {
             missing+=("$package")
     done
     [ ${#missing[@]} -gt 0 ] || return 0
-    announce "apt-get update && apt-get install --no-install-recommends" "${missing[@]}"
-    run_when_unlocked apt-get update -qq
+    announce env "apt-get update && apt-get install --no-install-recommends" "${missing[@]}"
+    # A source that fails may not be one that has our packages.
+    run_when_unlocked apt-get update -qq || echo "trying with the package lists that apt has" >&2
     run_when_unlocked env DEBIAN_FRONTEND=noninteractive \
         apt-get install -y -qq --no-install-recommends "${missing[@]}"
     # The tests start these programs themselves, so no service of a new package may keep running.
@@ -87,7 +90,7 @@ elif [ $# -gt 0 ]; then
 elif [ ${#redhat[@]} -eq 0 ]; then
     exit 0
 elif has dnf; then
-    announce "dnf install" "${redhat[@]}"
+    announce dnf "dnf install" "${redhat[@]}"
     # Without this option, dnf 4 would wait silently and without a limit.
     run_when_unlocked dnf install -y -q "${redhat[@]}" --setopt=exit_on_lock=true || {
         echo "on CentOS Stream, RHEL and their relatives, some of these packages are in a" \

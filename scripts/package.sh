@@ -7,6 +7,7 @@
 #   PACKAGE_FAST=1       for tests: compresses quickly instead of tightly
 # "etcd-tarball" is the tarball under the names of etcd's release, etcd-vX-linux-ARCH. For the base of
 # the image, see scripts/debian_archive.py. Every kind also leaves symbols/BUILD-ID.debug.
+[ -n "${BASH:-}" ] || exec bash "$0" "$@"
 set -euo pipefail
 cd "$(dirname "$0")/.."
 kind=${1:-}
@@ -25,6 +26,7 @@ if ! command -v apt-get >/dev/null; then
         "see packaging/manual/install.md#get-a-package" >&2
     exit 1
 fi
+[ -n "${ETCD_SWIFT_BINARY:-}" ] || scripts/requirements.sh release
 scripts/install.sh python3 "${tools[@]}"
 output=${ETCD_SWIFT_PACKAGES:-.build/packages}
 mkdir -p "$output"

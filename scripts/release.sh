@@ -20,7 +20,6 @@ scripts/install.sh debian-archive-keyring python3 ${key:+gnupg} >&2
 [ -z "$key" ] || gpg --list-secret-keys "$key" >/dev/null || fail "RELEASE_KEY: GnuPG has no secret key $key"
 
 if [ -z "$ETCD_SWIFT_BINARY" ]; then
-    scripts/requirements.sh release
     scripts/versions.sh use >&2
     ETCD_SWIFT_BINARY=$(scripts/build.sh)
 fi

@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 swift_major=6 swift_minor=3
 # In megabytes. SwiftPM starts one compiler for each core.
-memory_least=1500 memory_per_core=700 disk_debug=2500 disk_release=1500
+memory_least=1500 memory_per_core=700 disk_debug=2500 disk_release=1500 disk_least=100
 docker_advice="To build with only Docker, see packaging/manual/install.md."
 problems=
 problem() { problems+="- $*"$'\n'; }
@@ -57,7 +57,7 @@ check_disk() {
     local free
     free=$(df -Pk "$1" | awk 'NR == 2 { print int($4 / 1024) }')
     ((free >= $2)) || problem "The build needs $2 MB of disk space in $1, and $free MB are free." \
-        "Delete files, or move the checkout to a larger disk."
+        "Delete files, or make a new clone on a larger disk."
 }
 
 if [ "$(uname -s)" != Linux ]; then
@@ -68,18 +68,20 @@ check_swift
 command -v git >/dev/null || problem "git is missing, which fetches the dependencies. Install the package git."
 folder=$PWD/.build
 [ -d "$folder" ] || folder=$PWD
-[ -w "$folder" ] || problem "You may not write to $folder. Use a clone of your own, or run: sudo chown -R $UID $PWD"
-# A later build needs little, so only a first one is refused. It reuses what an interrupted one has left.
+for place in "$folder" "$PWD"/.build/*-linux-*/*/; do
+    [[ -d $place && ! -w $place ]] || continue
+    problem "You may not write to $place. Use a clone of your own, or run: sudo chown -R $UID $(printf %q "$PWD")"
+    break
+done
+# A later build needs little, and a first one reuses what an interrupted one has left.
 is_first=false disk=0
 for build; do
     [ ! -x ".build/$build/etcd-swift" ] || continue
     size=disk_$build present=$(du -smc .build/*-linux-*/"$build" 2>/dev/null | tail -1 | cut -f1 || true)
     is_first=true disk=$((disk + ${!size} - ${present:-0}))
 done
-if $is_first; then
-    check_memory
-    check_disk "$folder" "$disk"
-fi
+if $is_first; then check_memory; fi
+check_disk "$folder" $((disk > disk_least ? disk : disk_least))
 if [ -n "$problems" ]; then
     printf 'This machine cannot build etcd-swift yet:\n%s' "$problems" >&2
     exit 1

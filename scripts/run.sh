@@ -4,7 +4,9 @@
 # Usage: scripts/run.sh [--unoptimised] [FLAG]...
 #   --unoptimised  for a first look: a quicker build of a slow program, which scripts/test.sh reuses
 # Other flags are passed to the member: scripts/run.sh --name infra0
+[ -n "${BASH:-}" ] || exec bash "$0" "$@"
 set -euo pipefail
+caller=$PWD
 cd "$(dirname "$0")/.."
 # The minutes of CPU time for a first build, on a fast and on a slow machine.
 build=release least=20 most=50
@@ -32,13 +34,24 @@ else
 fi
 scripts/swift.sh build -c $build --product etcd-swift || { scripts/versions.sh advise; exit 1; }
 
-data=${ETCD_DATA_DIR:-.run/default.etcd}
-mkdir -p "$(dirname "$data")"
+# Succeeds if the member's flags include the one with the name $1.
+has_flag() { [[ " ${flags[*]}" =~ " "--?$1[\ =] ]]; }
+
+if [ -z "${ETCD_DATA_DIR:-}" ] && ! has_flag data-dir; then
+    mkdir -p .run
+    export ETCD_DATA_DIR=$PWD/.run/default.etcd
+fi
 echo
 [ $build = release ] ||
     echo "This program is unoptimised and SLOW. To measure it, run scripts/run.sh without --unoptimised."
-echo "Data directory: $data. In another terminal try:"
-echo "  $program ctl put greeting hello"
-echo "  curl http://127.0.0.1:2379/v2/keys/message -XPUT -d value='Hello world'"
+if has_flag '(config-file|data-dir|listen-client-urls)' || [ -n "${ETCD_CONFIG_FILE:-}${ETCD_LISTEN_CLIENT_URLS:-}" ]; then
+    echo "The log below names the data directory and the URLs. The client is: ${program@Q} ctl --endpoints URL"
+else
+    echo "Data directory: $ETCD_DATA_DIR. In another terminal try:"
+    echo "  ${program@Q} ctl put greeting hello"
+    echo "  curl http://127.0.0.1:2379/v2/keys/message -XPUT -d value='Hello world'"
+fi
 echo
-exec env ETCD_DATA_DIR="$data" "$program" "${flags[@]}"
+# The paths in the flags are relative to the caller's directory.
+cd "$caller"
+exec "$program" "${flags[@]}"

@@ -30,7 +30,9 @@ require_tested() {
 # Prints the entry of Package.resolved for the package at the URL $1 in the version $2.
 pin() {
     local tags commit
-    tags=$(git ls-remote --tags "$1" "$2" "$2^{}") || fail "cannot reach $1; see scripts/README.md#dependencies"
+    echo "Looking up $1 $2" >&2
+    tags=$(git -c http.lowSpeedLimit=1 -c http.lowSpeedTime=60 ls-remote --tags "$1" "$2" "$2^{}") ||
+        fail "cannot reach $1; for a mirror (GITHUB_MIRROR with Docker), see scripts/README.md#dependencies"
     # An annotated tag has a second line, with its commit.
     commit=$(tail -1 <<<"$tags" | cut -f1)
     [ -n "$commit" ] || fail "$1 has no version $2, which $file names"
@@ -40,6 +42,7 @@ pin() {
 
 case ${1:-}/$# in
 use/1)
+    scripts/requirements.sh
     # `swift package resolve NAME --version` would first load the newest versions, which may be the broken ones.
     pins=
     while read -ru 3 url version; do pins+=${pins:+,}$(pin "$url" "$version"); done 3<<<"$(tested)"
@@ -59,8 +62,9 @@ advise/1)
         echo "SwiftPM has not chosen its packages. Perhaps it cannot reach github.com" \
             "(scripts/README.md#dependencies), or a release is broken that is newer than those of $file. $advice" >&2
     elif (require_tested "$(resolved)" "$advice"); then
-        echo "The packages have the tested versions of $file. For a build that also has the tested" \
-            "compiler, use Docker (packaging/manual/install.md)." >&2
+        echo "The packages have the tested versions of $file, so they are not the reason. If you have moved" \
+            "the checkout or changed Swift, delete the folder .build. If the sources are unchanged, try the" \
+            "tested compiler, which the build with Docker uses (packaging/manual/install.md)." >&2
     fi
     ;;
 check/2)

@@ -207,7 +207,8 @@ def main(words):
         return 0
     for word in words:
         if word not in WORDS:
-            print(f"unknown stage {word}\n\n{USAGE}", file=sys.stderr)
+            hint = "; a run without arguments has replaced it" * (word == "quick")
+            print(f"unknown stage {word}{hint}\n\n{USAGE}", file=sys.stderr)
             return 2
     run = Run(words)
     if not words:

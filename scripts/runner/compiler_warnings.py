@@ -20,15 +20,15 @@ class ClangString(ctypes.Structure):
 
 def check(stage, configuration, products):
     """Checks the modules of the `products`, which the build "debug" or "release" has just linked."""
-    command = f"swift package clean && scripts/swift.sh build -c {configuration}"
-    command += " --build-tests" * (configuration == "debug")
+    build = "scripts/swift.sh build " + ("--build-tests" if configuration == "debug" else "-c release")
     try:
         warnings = {*_read({record for product in products for record in _records(configuration, product)})}
     except OSError as reason:
-        stage.fail(f"cannot read the compiler's warnings: {reason}", command)
+        stage.fail(f"cannot read the compiler's warnings: {reason}", f"swift package clean && {build}")
         return
     for warning in sorted(warnings):
-        stage.fail(warning.removeprefix(f"{pathlib.Path.cwd()}/"), command)
+        text = warning.removeprefix(f"{pathlib.Path.cwd()}/")
+        stage.fail(text, f"touch -c {shlex.quote(text.partition(':')[0])} && {build}")
 
 
 def _records(configuration, product):

@@ -55,13 +55,13 @@ def test_empty_argument_is_the_default():
 
 def test_compose_builds_once_and_pulls_nothing():
     path = harness.ROOT / re.search(r"(?m)^COMPOSE_FILE=(.*)", (harness.ROOT / ".env").read_text())[1]
-    assert path.parent == IMAGE, "the directory names the project and its volumes"
+    assert path.parent == harness.ROOT, "the directory names the volumes, which two clones must not share"
     building, plain = (yaml.safe_load(file.read_text()) for file in (path, IMAGE / "compose.yaml"))
     build = building["services"]["infra0"].pop("build")
-    assert (IMAGE / build["context"] / build["dockerfile"]).samefile(IMAGE / "Dockerfile")
+    assert (path.parent / build["context"] / build["dockerfile"]).samefile(IMAGE / "Dockerfile")
     assert build["args"] == ARGUMENTS
     assert building == {"volumes": plain["volumes"], "services": {
-        name: {"extends": {"file": "compose.yaml", "service": name}, "pull_policy": "never"}
+        name: {"extends": {"file": "packaging/image/compose.yaml", "service": name}, "pull_policy": "never"}
         for name in plain["services"]}}
 
 

@@ -69,6 +69,11 @@ def fails_once(directory, error):
         : >{directory}/$1.called; echo '{error}' >&2; echo 100; }})"'''
 
 
+def test_source_that_fails_does_not_prevent_the_installation(install):
+    done = install("--build", apt_get='"$([ $1 = install ]; echo $?)"', **APT_TOOLS)
+    assert done.returncode == 0 and "apt_get install" in done.stderr, done
+
+
 def test_another_apt_is_awaited(install, tmp_path):
     done = install("--build", apt_get=fails_once(tmp_path, APT_LOCKED), **APT_TOOLS)
     assert done.returncode == 0 and done.stderr.count("waiting up to 600 seconds") == 2

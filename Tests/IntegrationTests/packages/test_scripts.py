@@ -70,6 +70,19 @@ def test_run_after_a_build(script, tmp_path, build, options):
     assert f"swift build -c {build} " in output and ("SLOW" in output) == bool(options)
 
 
+def test_run_names_only_the_data_directory_that_is_used(script, tmp_path):
+    program = tmp_path / ".build/release/etcd-swift"
+    program.parent.mkdir(parents=True)
+    program.write_text('#!/bin/sh\necho "$(pwd -P) [$ETCD_DATA_DIR]"')
+    program.chmod(0o755)
+    assert script("run.sh").stdout.count(f"{tmp_path}/.run/default.etcd") == 2
+    for flags in (["--data-dir", "d"], ["-data-dir=d"]):
+        output = script("run.sh", *flags).stdout
+        assert output.endswith(f"{os.getcwd()} []\n") and ".run" not in output, output
+    assert "Data directory" not in script("run.sh", "--config-file", "etcd.yml").stdout
+    assert "3 MB are free" in script("run.sh", df=df(3)).stderr
+
+
 LACKS = {
     "no Swift": ({"swift": None}, "Swift is not on the PATH", "swift.org/install", "Docker"),
     "old Swift": ({"swift": swift("5.10.1")}, "5.10, which is too old", "6.3 or later"),
@@ -114,7 +127,8 @@ def test_broken_upstream_release(script, tmp_path):
     (tmp_path / ".gitconfig").write_text(f'[url "{upstream}"]\ninsteadOf = {url}\n')
     real = f"env GIT_CONFIG_GLOBAL={tmp_path}/.gitconfig PATH='{os.environ['PATH']}'"
     tools = {"git": f'exec {real} git "$@"',
-             "swift": f'unset CC; exec {real} swift "$@" --cache-path $PWD/cache --security-path $PWD/security'}
+             "swift": f'[ $1 = --version ] && {swift("6.3")} && exit; unset CC\n'
+                      f'exec {real} swift "$@" --cache-path $PWD/cache --security-path $PWD/security'}
     tested = tmp_path / "tested.txt"
     tested.write_text(f"# A comment.\n{url} 1.0.0\n")
 
