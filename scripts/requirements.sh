@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 swift_major=6 swift_minor=3
 # In megabytes. SwiftPM starts one compiler for each core.
-memory_least=1500 memory_per_core=700 disk_debug=2500 disk_release=1500 disk_least=100
+memory_least=1500 memory_per_core=700 disk_debug=2000 disk_release=1500 disk_least=100
 docker_advice="To build with only Docker, see packaging/manual/install.md."
 problems=
 problem() { problems+="- $*"$'\n'; }
@@ -73,6 +73,10 @@ for place in "$folder" "$PWD"/.build/*-linux-*/*/; do
     problem "You may not write to $place. Use a clone of your own, or run: sudo chown -R $UID $(printf %q "$PWD")"
     break
 done
+# SwiftPM keeps the locks of a checkout outside it, where a run with sudo leaves those of root.
+locks=${TMPDIR:-/tmp}/$(pwd -P | sed 's|/|_|g')_.build
+[[ ! -e $locks.lock || -w $locks.lock ]] ||
+    problem "Another user has left SwiftPM's lock files. Remove them: sudo rm $(printf %q "$locks")*.lock"
 # A later build needs little, and a first one reuses what an interrupted one has left.
 is_first=false disk=0
 for build; do

@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 if ! command -v python3 >/dev/null; then
     [[ " $*" != *" -"* ]] || { echo "usage: scripts/test.sh [all] [STAGE]...; see scripts/README.md#test" && exit 2; }
     scripts/requirements.sh debug
-    scripts/install.sh --build python3 python3-venv curl openssl
+    scripts/install.sh --build python3 python3-venv age curl openssl
 elif python3 -c 'import sys; sys.exit(sys.version_info >= (3, 9))'; then
     echo "python3 is $(python3 --version), and the tests need 3.11. Install that, and put it on the PATH." >&2
     exit 1

@@ -100,7 +100,7 @@ class Run:
             return False
         wanted = []
         if machine.IS_DEBIAN:
-            wanted += ["python3-venv"] * (lints or "threads" in self.chosen) + machine.SMOKE * ("smoke" in self.chosen)
+            wanted += [package for name in self.chosen for package in machine.STAGES.get(name, "").split()]
             wanted += ["ccache"] * bool(self.builds) + machine.PORTABLE_PROGRAM * self.builds_program
             wanted += machine.packages_of(self.folders, self.has_long_tests)
         wanted = ["--build"] * bool(self.builds) + sorted({*wanted})

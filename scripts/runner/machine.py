@@ -26,7 +26,8 @@ FOLDERS = {
 }
 # What only the long tests of a folder need.
 LONG_FOLDERS = {"operations": "fish zsh", "packages": "busybox-static fish gnupg lintian rpmlint skopeo zsh"}
-SMOKE = ["curl", "openssl", "python3-venv"]
+# The Debian packages for the other stages.
+STAGES = {"lint": "python3-venv", "swift": "age", "smoke": "curl openssl python3-venv", "threads": "python3-venv"}
 PORTABLE_PROGRAM = ["binutils", "libjemalloc-dev"]
 # Debian has neither Helm nor an API server, so they come from conda-forge: by the names of their programs.
 KUBERNETES = {"helm": "kubernetes-helm=4.2", "kube-apiserver": "kubernetes-server=1.34",

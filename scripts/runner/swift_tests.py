@@ -1,5 +1,5 @@
-"""Runs the Swift tests of a debug build: each test target in a process of its own, and one process on
-each core. A test that crashes or hangs ends only its process; a new one runs the tests after it."""
+"""Runs the Swift tests of a debug build: each test target in a process of its own, and several processes
+at once. A test that crashes or hangs ends only its process; a new one runs the tests after it."""
 
 import concurrent.futures
 import json
@@ -22,7 +22,8 @@ def run(stage):
         print(listing.output)
         stage.fail(f"cannot list the Swift tests: {listing.error or 'there are none'}", "scripts/swift.sh test list")
         return
-    with concurrent.futures.ThreadPoolExecutor(commands.CORES) as pool:
+    # One more than the cores, because some tests wait for the disk or for a timeout.
+    with concurrent.futures.ThreadPoolExecutor(commands.CORES + 1) as pool:
         for number, target in enumerate(pool.map(lambda name: Target(name).run(), targets), 1):
             target.add_to(stage, f"[{number}/{len(targets)}]")
 

@@ -187,8 +187,8 @@ def test_default_run_installs_little_and_needs_no_release_build(tree):
 def test_chosen(): assert os.environ["ETCD_SWIFT_BINARY"].endswith("/debug/etcd-swift")
 def test_other(): assert False""")
     tree.write("Tests/IntegrationTests/v2/test_other.py", "import a_package_that_is_not_installed")
-    code, output = tree.run("scripts/test.sh", MISSING="ccache chromium nginx etcd-server libjemalloc-dev")
-    assert "which takes root: ccache\n" in output and "lint.sh" in output and "release" not in output, output
+    code, output = tree.run("scripts/test.sh", MISSING="age ccache chromium nginx etcd-server libjemalloc-dev")
+    assert "which takes root: age ccache\n" in output and "lint.sh" in output and "release" not in output, output
     assert code == 0 and output.endswith("\n4 passed, 0 failed, 0 skipped\n"), output
 
 
