@@ -5,8 +5,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 swift_major=6 swift_minor=3
-# In megabytes. SwiftPM starts one compiler for each core.
-memory_least=1500 memory_per_core=700 disk_debug=2000 disk_release=1500 disk_least=100
+# In megabytes. SwiftPM starts one compiler for each core, and the largest one allocates about 520.
+memory_least=1000 memory_per_core=600 disk_debug=2000 disk_release=1000 disk_least=100
 docker_advice="To build with only Docker, see packaging/manual/install.md."
 problems=
 problem() { problems+="- $*"$'\n'; }
