@@ -165,7 +165,7 @@ folder(
 folder(
     "Sources/Network",
     [
-        module("EtcdNet", ["CNGHTTP2", "RuntimeCore", "RuntimePosix"] + nio),
+        module("EtcdNet", ["CNGHTTP2", "RuntimeCore", "RuntimePosix", heap] + nio),
         module(
             "EtcdTLS", ["CResolver", "EtcdNet", "RuntimeCore", "RuntimePosix"] + nio + tls,
             linkerSettings: [keyUsageReplacement]),
@@ -207,7 +207,7 @@ folder(
     [
         module(
             "EtcdRequestDispatch",
-            ["EtcdRequests", "EtcdReplica", "EtcdStateMachine", "RuntimeCore"] + nio),
+            ["EtcdNet", "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "RuntimeCore"] + nio),
         module(
             "EtcdGRPC",
             [

@@ -1,6 +1,7 @@
 //  Runs a procedure on an event loop. A procedure is a state machine that queries the replica or
 //  other members, one step at a time.
 
+import EtcdNet
 package import EtcdRequests
 package import EtcdStateMachine
 package import NIOCore
@@ -24,7 +25,7 @@ package final class ProcedureDriver<Body: CoordinatedProcedure>: ReplyReceiver {
     private var done: ((Body.Outcome) -> Void)?
     /// The registration for the latest query to the replica.
     private var token: UInt64?
-    private var timer: (due: Instant, task: Scheduled<Void>)?
+    private var timer: (due: Instant, task: TimerQueue.Timer)?
 
     /// - Parameter done: called once with the outcome, unless `cancel` comes first.
     package init(
@@ -84,11 +85,11 @@ package final class ProcedureDriver<Body: CoordinatedProcedure>: ReplyReceiver {
     private func setTimer() {
         let due = coordinator.wakeAt
         guard due != timer?.due else { return }
-        timer?.task.cancel()
-        timer = nil
+        let timers = dispatcher.timers.value
+        timers.cancel(timer.take()?.task)
         guard let due else { return }
         let deadline = NIODeadline.uptimeNanoseconds(due.nanoseconds)
-        let task = dispatcher.eventLoop.assumeIsolated().scheduleTask(deadline: deadline) {
+        let task = timers.schedule(at: deadline) {
             self.timer = nil
             self.run(.wake)
         }

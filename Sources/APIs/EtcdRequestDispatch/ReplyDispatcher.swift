@@ -4,6 +4,7 @@
 //  Each event loop has one table of waiting requests, one wake-up for each batch of replies, and
 //  one coarse timer for all deadlines. That avoids a task, future or timer for each request.
 
+import EtcdNet
 package import EtcdReplica
 package import EtcdRequests
 package import EtcdStateMachine
@@ -37,6 +38,8 @@ package final class ReplyDispatcher: ReplyPort {
 
     package let number: Int
     package let eventLoop: any EventLoop
+    /// The timers of procedures, which need more accuracy than a tick.
+    let timers: NIOLoopBoundBox<TimerQueue>
     private let table: NIOLoopBoundBox<WaiterTable>
     /// The ReadIndex request to send at the end of this iteration of the loop.
     private let nextBatch: NIOLoopBoundBox<ReadIndexBatch?>
@@ -46,6 +49,7 @@ package final class ReplyDispatcher: ReplyPort {
     package init(number: Int, eventLoop: any EventLoop) {
         self.number = number
         self.eventLoop = eventLoop
+        timers = .makeBoxSendingValue(TimerQueue(eventLoop: eventLoop), eventLoop: eventLoop)
         table = .makeBoxSendingValue(WaiterTable(), eventLoop: eventLoop)
         nextBatch = .makeEmptyBox(valueType: ReadIndexBatch.self, eventLoop: eventLoop)
         endless = .makeBoxSendingValue([:], eventLoop: eventLoop)

@@ -96,11 +96,6 @@ package enum Limits {
     package static let httpPipelinedRequestsMax = 64
     /// Time a client has to finish sending a request's headers.
     package static let httpHeaderTimeoutMilliseconds: UInt64 = 30_000
-    /// The most TLS handshakes in progress on one listener. Beyond this the oldest are closed, so
-    /// that clients which never finish theirs cannot block others. Each event loop closes its old
-    /// handshakes only when it gets a new connection, so the actual number can reach about twice
-    /// this limit.
-    package static let tlsHandshakesMax = 2_048
     /// Time for a TLS handshake, the check of the client's certificate included.
     package static let tlsHandshakeMilliseconds: UInt64 = 15_000
     /// The most messages that are queued for one peer. Further ones are dropped, which Raft

@@ -2,6 +2,7 @@
 //  member that cannot open its next WAL segment must stop.
 
 import EtcdHTTPServer
+import EtcdNet
 import RuntimeCore
 
 /// The maximum numbers of client, peer and metrics connections, which share the file descriptors of
@@ -22,10 +23,16 @@ package struct ConnectionShares {
 }
 
 extension ListenerSettings {
-    /// Returns the settings for one of `count` listeners that share the connection limit.
-    func shared(by count: Int) -> ListenerSettings {
+    /// The connections that are reserved for each listener, so that a flood of a public address
+    /// does not lock out the clients of a local one.
+    private static let reservedConnections = 256
+
+    /// Returns the settings for `count` listeners that share the connection limit.
+    func shared(by count: Int, loops: EventLoops) -> ListenerSettings {
         var own = self
-        own.maxConnections = max(1, maxConnections / max(1, count))
+        own.maxConnections = max(1, min(Self.reservedConnections, maxConnections / max(1, count)))
+        own.sharedConnections = SharedConnections(
+            count: max(0, maxConnections - count * own.maxConnections), loops: loops)
         return own
     }
 }

@@ -27,8 +27,7 @@ package struct Listeners: Sendable {
     /// Starts a listener on each port. If one fails, closes all of them.
     ///
     /// - Parameters:
-    ///   - settings: the connection limit applies to all listeners together; each gets an equal
-    ///     share.
+    ///   - settings: the connection limit applies to all listeners together.
     ///   - heldBytesMax: the memory for the unfinished requests of all connections. It does not
     ///     limit clients that have shown a trusted certificate.
     ///   - tls: returns the TLS settings for a listener with these schemes.
@@ -40,7 +39,7 @@ package struct Listeners: Sendable {
     ) async throws -> Listeners {
         var all: [Listener] = []
         var allTLS: [ListenerTLS?] = []
-        var settings = settings.shared(by: ports.count)
+        var settings = settings.shared(by: ports.count, loops: loops)
         settings.origins.onRejection = { reason, client in
             logger.warning(
                 "rejected the request of a web page",

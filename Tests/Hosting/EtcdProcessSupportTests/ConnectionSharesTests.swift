@@ -1,6 +1,7 @@
 //  The limits of connections, derived from the process's file descriptors.
 
 import EtcdHTTPServer
+import EtcdNet
 import RuntimeCore
 import TestSupport
 import Testing
@@ -25,12 +26,14 @@ struct ConnectionSharesTests {
         #expect(left > Limits.reservedDescriptors / 2)
     }
 
-    @Test("listeners of one kind share a limit")
-    func split() {
-        let settings = ListenerSettings(maxConnections: 100)
-        #expect(settings.shared(by: 1).maxConnections == 100)
-        #expect(settings.shared(by: 3).maxConnections == 33)
-        #expect(settings.shared(by: 0).maxConnections == 100)
-        #expect(ListenerSettings(maxConnections: 1).shared(by: 2).maxConnections == 1)
+    @Test(
+        "listeners of one kind have a reserve each, and share the rest",
+        arguments: [(10_000, 2, 256, 9_488), (100, 1, 100, 0), (100, 3, 33, 1), (1, 2, 1, 0)])
+    func split(limit: Int, listeners: Int, reserved: Int, shared: Int) async throws {
+        let loops = EventLoops(count: 1)
+        let settings = ListenerSettings(maxConnections: limit).shared(by: listeners, loops: loops)
+        #expect(settings.maxConnections == reserved)
+        #expect(settings.sharedConnections?.count == shared)
+        try await loops.shutdown()
     }
 }

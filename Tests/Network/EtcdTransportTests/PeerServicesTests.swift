@@ -323,6 +323,21 @@ struct PeerServiceClientTests {
         }
     }
 
+    @Test("keep-alives beyond the size of a batch form further batches")
+    func fullBatch() async throws {
+        try await withLeader { leader in
+            let futures = try await leader.loop.submit {
+                (0..<KeepAliveBatch.countMax + 2).map { _ in
+                    leader.client.keepAliveInBatch(
+                        101, at: leader.urls, on: leader.loop, timeout: leader.time,
+                        patience: leader.time)
+                }
+            }.get()
+            // A single request would report `notCaughtUp`.
+            for future in futures { #expect(await peerFailure(future) == .notPrimary) }
+        }
+    }
+
     @Test("a renewal that waits on the leader does not hold up its batch")
     func unfinished() async throws {
         let calls = Atomic<Int>.Box()

@@ -38,6 +38,6 @@ enum HTTPServerLimits {
     static let halfClosedMilliseconds: Int64 = 1_000
     /// Delay before accepting again after running out of file descriptors or memory.
     static let acceptRetryMilliseconds: Int64 = 100
-    /// Length of the kernel's accept queue.
-    static let backlog: Int32 = 4_096
+    /// Length of the kernel's accept queue. Linux reduces it to `net.core.somaxconn`.
+    static let backlog: Int32 = 65_535
 }

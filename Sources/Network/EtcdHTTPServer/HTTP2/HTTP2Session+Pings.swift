@@ -1,6 +1,7 @@
 //  Handles the pings of an HTTP/2 connection in both directions.
 
 import CNGHTTP2
+import EtcdNet
 import NIOCore
 
 extension HTTP2Session {
@@ -38,8 +39,6 @@ extension HTTP2Session {
     private func checkKeepAlive(in time: TimeAmount) {
         // Cancelled when the connection closes. A weak reference would slow down all reference
         // counting of the session.
-        pingTimer = loop.eventLoop.assumeIsolated().scheduleTask(in: time) {
-            self.checkKeepAlive()
-        }
+        pingTimer = loop.timers.schedule(at: now + time) { self.checkKeepAlive() }
     }
 }

@@ -72,7 +72,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     var withheldWindowBytes = 0
     var clientPings: ClientPings
     var serverPings: ServerPings
-    var pingTimer: Scheduled<Void>?
+    var pingTimer: TimerQueue.Timer?
 
     /// Input that waits for the end of the event loop iteration, or of a pause.
     private var input = ByteBuffer()
@@ -183,7 +183,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
             if phase == .halfClosing { context.read() }
             return
         }
-        holdsRead = !channelIsWritable || inputState != .flowing
+        // The input of several reads collects only while many other connections are flushed first.
+        let hasBacklog = input.readableBytes > 2 * loop.settings.readBytesMax
+        holdsRead = !channelIsWritable || inputState != .flowing || hasBacklog
         if !holdsRead { context.read() }
     }
 
@@ -336,9 +338,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         nghttp2_submit_ping(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), Self.drainPing)
         flushSoon()
         let limit = TimeAmount.milliseconds(HTTPServerLimits.drainNoticeMilliseconds)
-        loop.eventLoop.assumeIsolated().scheduleTask(in: limit) { [weak self] in
-            self?.stopAdmitting()
-        }
+        loop.timers.schedule(at: now + limit) { [weak self] in self?.stopAdmitting() }
     }
 
     /// Sends the second GOAWAY of `drain`, after which new streams are ignored.
@@ -384,7 +384,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         guard let context else { return }
         context.close(mode: .output, promise: nil)
         let delay = TimeAmount.milliseconds(HTTPServerLimits.lingerMilliseconds)
-        loop.eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in self?.closeNow() }
+        loop.timers.schedule(at: now + delay) { [weak self] in self?.closeNow() }
     }
 
     /// Releases everything but the channel, which is no longer read and is closed after a delay.
@@ -399,8 +399,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         guard context != nil else { return }
         context = nil
         advance(to: .closed)
-        pingTimer?.cancel()
-        pingTimer = nil
+        loop.timers.cancel(pingTimer.take())
         pauseTimer?.cancel()
         pauseTimer = nil
         input = ByteBuffer()

@@ -1,7 +1,27 @@
 //  Limits the connections of a listener: pauses accepting while there are too many, and after
 //  accepting has failed because the process has no file descriptors left.
 
+package import EtcdNet
 import NIOCore
+
+/// Room for connections that any of several listeners may accept beyond its own limit.
+package struct SharedConnections: Sendable {
+    fileprivate final class State {
+        var room: Int
+        var limiters: [ConnectionLimiter] = []
+
+        init(room: Int) { self.room = room }
+    }
+
+    package let count: Int
+    fileprivate let state: NIOLoopBoundBox<State>
+
+    /// - Parameter loops: those of the listeners, which all accept on the first one.
+    package init(count: Int, loops: EventLoops) {
+        self.count = count
+        state = .makeBoxSendingValue(State(room: count), eventLoop: loops.all[0])
+    }
+}
 
 /// The first handler of a listening channel, which counts connections and pauses accepting. Use on
 /// the accepting event loop only.
@@ -11,25 +31,41 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     typealias OutboundIn = Never
 
     private let maxConnections: Int
+    private let shared: SharedConnections.State
     /// Chooses the event loops of connections; `nil` if all use the same one.
     private let balancer: ConnectionBalancer?
+    /// Called when any listener has taken the last of the shared room.
+    private let makeRoom: () -> Void
     private var context: ChannelHandlerContext?
     private(set) var connections = 0
     private var holdsRead = false
     private var isRetrying = false
     private var whenEmpty: [() -> Void] = []
 
-    init(maxConnections: Int, balancer: ConnectionBalancer?) {
+    init(
+        maxConnections: Int, shared: SharedConnections?, balancer: ConnectionBalancer?,
+        makeRoom: @escaping () -> Void
+    ) {
+        self.makeRoom = makeRoom
         self.maxConnections = maxConnections
+        self.shared = shared?.state.value ?? SharedConnections.State(room: 0)
         self.balancer = balancer
     }
 
-    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+    private var hasRoom: Bool { connections < maxConnections || shared.room > 0 }
 
-    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        shared.limiters.append(self)
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) {
+        self.context = nil
+        shared.limiters.removeAll { $0 === self }
+    }
 
     func read(context: ChannelHandlerContext) {
-        if connections >= maxConnections || isRetrying {
+        if !hasRoom || isRetrying {
             holdsRead = true
         } else {
             context.read()
@@ -38,6 +74,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         connections += 1
+        if connections > maxConnections { shared.room -= 1 }
         let accepted = unwrapInboundIn(data)
         let loop = accepted.eventLoop
         balancer?.opened(on: loop)
@@ -46,6 +83,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
             self.connectionClosed()
         }
         context.fireChannelRead(data)
+        if !hasRoom { for limiter in shared.limiters { limiter.makeRoom() } }
     }
 
     /// Pauses accepting after an error, such as a lack of file descriptors or memory. Accepting
@@ -68,8 +106,9 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     }
 
     private func connectionClosed() {
+        if connections > maxConnections { shared.room += 1 }
         connections -= 1
-        resume()
+        for limiter in shared.limiters { limiter.resume() }
         guard connections == 0 else { return }
         let callbacks = whenEmpty
         whenEmpty = []
@@ -77,9 +116,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     }
 
     private func resume() {
-        guard holdsRead, !isRetrying, connections < maxConnections, let context else {
-            return
-        }
+        guard holdsRead, !isRetrying, hasRoom, let context else { return }
         holdsRead = false
         context.read()
     }

@@ -4,6 +4,7 @@ package import EtcdNet
 import Glibc
 package import NIOCore
 import NIOPosix
+import RuntimePosix
 
 /// A listening socket that accepts and serves connections. Usable from any thread.
 package final class Listener: Sendable {
@@ -70,14 +71,15 @@ package final class Listener: Sendable {
     ) async throws -> Listener {
         // A single connection also uses this loop, which avoids a thread switch.
         let acceptLoop = loops.all[0]
+        let table = ConnectionTable(loops: loops, settings: settings)
         let limiter = try await acceptLoop.submit {
             NIOLoopBound(
                 ConnectionLimiter(
-                    maxConnections: settings.maxConnections,
-                    balancer: settings.usesFirstLoop ? nil : ConnectionBalancer(loops)),
+                    maxConnections: settings.maxConnections, shared: settings.sharedConnections,
+                    balancer: settings.usesFirstLoop ? nil : ConnectionBalancer(loops),
+                    makeRoom: table.evictHandshakes),
                 eventLoop: acceptLoop)
         }.get()
-        let table = ConnectionTable(loops: loops, settings: settings)
         var bootstrap = ServerBootstrap(
             group: acceptLoop, childGroup: settings.usesFirstLoop ? loops.all[0] : loops.group
         )
@@ -167,7 +169,9 @@ private struct ConnectionTable: Sendable {
 
     init(loops: EventLoops, settings: ListenerSettings) {
         self.settings = settings
-        shared = SharedListenerLimits(loopCount: settings.usesFirstLoop ? 1 : loops.all.count)
+        shared = SharedListenerLimits(
+            loopCount: settings.usesFirstLoop ? 1 : loops.all.count,
+            handshakesMax: TLSHandshakeQueue.countMax(memoryBytes: AvailableMemory.bytes()))
         entries = loops.all.map {
             ($0, NIOLoopBoundBox.makeEmptyBox(valueType: ListenerLoop.self, eventLoop: $0))
         }
@@ -188,6 +192,11 @@ private struct ConnectionTable: Sendable {
         let made = ListenerLoop(eventLoop: entry.loop, settings: settings, shared: shared)
         entry.state.value = made
         return made
+    }
+
+    /// Frees the descriptors of old TLS handshakes, so that they cannot block new clients.
+    func evictHandshakes() {
+        forEach { $0.handshakes.evict(beyond: TLSHandshakeQueue.guaranteedCount) }
     }
 
     /// Schedules `body` on every event loop.

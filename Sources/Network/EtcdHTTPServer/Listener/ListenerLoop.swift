@@ -1,6 +1,7 @@
 //  The state that the connections of one listener share on one event loop: those to flush at the
 //  end of the iteration, spare output buffers, the Date header, and the list of connections.
 
+import EtcdNet
 import EtcdTLS
 import NIOCore
 import RuntimeCore
@@ -44,13 +45,15 @@ final class SharedListenerLimits: Sendable {
     static let spareBytesMax = 4 << 20
 
     let loopCount: Int
+    /// The most TLS handshakes in progress. Each event loop closes its old handshakes only when it
+    /// gets a new connection, so the actual number can reach about twice this limit.
     let handshakesMax: Int
     /// The number of TLS handshakes that have begun since the listener opened. `openHandshakes` is
     /// the number of those still in progress.
     let begunHandshakes = Atomic(0)
     let openHandshakes = Atomic(0)
 
-    init(loopCount: Int = 1, handshakesMax: Int = Limits.tlsHandshakesMax) {
+    init(loopCount: Int = 1, handshakesMax: Int = TLSHandshakeQueue.guaranteedCount) {
         self.loopCount = loopCount
         self.handshakesMax = handshakesMax
     }
@@ -63,6 +66,7 @@ final class ListenerLoop {
     /// Used by HTTP/2 sessions, which must not outlive this object.
     let callFields = CallFieldBlocks()
     let handshakes: TLSHandshakeQueue
+    let timers: TimerQueue
     let unfinished: UnfinishedRequests
     var certificates = PeerCertificateCache()
     private(set) var isDraining = false
@@ -82,6 +86,11 @@ final class ListenerLoop {
     private static let lingerTime = TimeAmount.milliseconds(250)
     /// The number of connections that are flushed together. Each needs a buffer meanwhile.
     private static let groupSize = 16
+    /// The most connections that are flushed before the event loop reads its sockets again. That
+    /// takes some 20 ms, whereas one event for all watchers of a fleet would delay heartbeats.
+    static let flushesMax = 512
+    /// Long enough that the timer is not yet due when NIO decides whether to read its sockets.
+    private static let pollingDelay = TimeAmount.microseconds(50)
     private static let bufferBytes = 4_096
     private static let spareBufferBytesMax = 128 << 10
 
@@ -92,6 +101,7 @@ final class ListenerLoop {
         self.eventLoop = eventLoop
         self.settings = settings
         handshakes = TLSHandshakeQueue(eventLoop: eventLoop, shared: shared)
+        timers = TimerQueue(eventLoop: eventLoop)
         spareRoom = max(
             Self.spareBufferBytesMax, SharedListenerLimits.spareBytesMax / shared.loopCount)
         unfinished = UnfinishedRequests(eventLoop: eventLoop, budget: settings.budget)
@@ -130,15 +140,23 @@ final class ListenerLoop {
     /// connection would make a request take a fifth longer.
     private func flushAll() {
         var batch = exchange(&waitingForFlush, with: [])
+        let hasMore = batch.count > Self.flushesMax
+        if hasMore {
+            waitingForFlush = Array(batch[Self.flushesMax...])
+            batch.removeSubrange(Self.flushesMax...)
+        }
         for start in stride(from: 0, to: batch.count, by: Self.groupSize) {
             let group = batch[start...].prefix(Self.groupSize)
             for connection in group { connection.processInput() }
             for connection in group { connection.prepareOutput() }
             for connection in group { connection.flush() }
         }
-        // Keeps the array's storage for the next iteration.
-        if waitingForFlush.isEmpty {
-            batch.removeAll(keepingCapacity: batch.count <= 1_024)
+        if hasMore {
+            let loop = eventLoop.assumeIsolated()
+            loop.execute { loop.scheduleTask(in: Self.pollingDelay) { self.flushAll() } }
+        } else if waitingForFlush.isEmpty {
+            // Keeps the array's storage for the next iteration.
+            batch.removeAll(keepingCapacity: true)
             swap(&batch, &waitingForFlush)
         }
     }

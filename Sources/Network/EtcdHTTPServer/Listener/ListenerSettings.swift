@@ -10,6 +10,8 @@ import RuntimePosix
 package struct ListenerSettings: Sendable {
     /// Maximum open connections; further ones wait in the kernel's accept queue.
     package var maxConnections: Int
+    /// Room for connections beyond `maxConnections`, which other listeners use, too.
+    package var sharedConnections: SharedConnections?
     /// Timeout for the rest of a request head after its first bytes.
     package var headerTimeout: TimeAmount
     package var http2 = HTTP2Settings()

@@ -10,6 +10,17 @@ import Synchronization
 final class TLSHandshakeQueue {
     private static let limit = TimeAmount.milliseconds(Int64(Limits.tlsHandshakeMilliseconds))
 
+    /// A listener may have so many handshakes even if memory or descriptors are scarce.
+    static let guaranteedCount = 2_048
+
+    /// Returns the number of handshakes, of about 50 KiB each, that take a tenth of the memory.
+    ///
+    /// The limit must be generous. When more clients reconnect at once, each handshake is closed
+    /// shortly before its end, and its retry closes another one.
+    static func countMax(memoryBytes: Int) -> Int {
+        max(guaranteedCount, memoryBytes / (512 << 10))
+    }
+
     private let eventLoop: any EventLoop
     /// Oldest first. Ended handshakes are removed when they reach the front.
     private var handshakes: Deque<(handshake: TLSHandshake, number: Int, deadline: NIODeadline)> =
@@ -24,23 +35,28 @@ final class TLSHandshakeQueue {
         self.shared = shared
     }
 
-    /// Registers a handshake. While the listener has too many handshakes, ends the oldest one of
-    /// this event loop.
-    ///
-    /// Other loops may have older handshakes, and a flood may reach this loop alone. So a handshake
-    /// is ended only if at least `handshakesMax` others have begun after it.
+    /// Registers a handshake, and ends old ones if the listener has too many.
     func begin(_ handshake: TLSHandshake) {
         let number = shared.begunHandshakes.add(1, ordering: .relaxed).newValue
         shared.openHandshakes.add(1, ordering: .relaxed)
         handshakes.append((handshake, number, eventLoop.now + Self.limit))
+        evict(beyond: shared.handshakesMax)
+        setTimer()
+    }
+
+    /// While the listener has more than `count` handshakes, ends the oldest one of this event loop.
+    ///
+    /// Other loops may have older handshakes, and a flood may reach this loop alone. So a handshake
+    /// is ended only if at least `count` others have begun after it.
+    func evict(beyond count: Int) {
+        let latest = shared.begunHandshakes.load(ordering: .relaxed)
         removeEnded()
-        while shared.openHandshakes.load(ordering: .relaxed) > shared.handshakesMax,
-            let oldest = handshakes.first, number - oldest.number >= shared.handshakesMax
+        while shared.openHandshakes.load(ordering: .relaxed) > count,
+            let oldest = handshakes.first, latest - oldest.number >= count
         {
             oldest.handshake.evict()
             removeEnded()
         }
-        setTimer()
     }
 
     /// Must be called once for each handshake when it has ended.

@@ -79,8 +79,7 @@ package final class PeerServiceClient: Sendable {
         patience: TimeAmount
     ) -> EventLoopFuture<Int64> {
         guard let pending = batches[ObjectIdentifier(loop)]?.value,
-            pending.refusal.map({ $0.leader != urls || $0.until < loop.now }) ?? true,
-            pending.waiting[urls]?.count ?? 0 < KeepAliveBatch.countMax
+            pending.refusal.map({ $0.leader != urls || $0.until < loop.now }) ?? true
         else { return keepAlive(lease, at: urls, on: loop, timeout: timeout, patience: patience) }
         if pending.waiting[urls] == nil {
             loop.assumeIsolated().execute {
@@ -90,6 +89,9 @@ package final class PeerServiceClient: Sendable {
         }
         let promise = loop.makePromise(of: Int64.self)
         pending.waiting[urls, default: []].append((lease, promise))
+        if pending.waiting[urls]?.count == KeepAliveBatch.countMax {
+            sendBatch(of: pending, at: urls, on: loop, timeout: timeout, patience: patience)
+        }
         return promise.futureResult
     }
 
@@ -98,7 +100,7 @@ package final class PeerServiceClient: Sendable {
         timeout: TimeAmount,
         patience: TimeAmount
     ) {
-        let renewals = pending.waiting.removeValue(forKey: urls) ?? []
+        guard let renewals = pending.waiting.removeValue(forKey: urls) else { return }
         func sendSingly(_ renewal: PendingKeepAlives.KeepAlive) {
             keepAlive(renewal.lease, at: urls, on: loop, timeout: timeout, patience: patience)
                 .cascade(to: renewal.promise)

@@ -281,6 +281,29 @@ struct ListenerTests {
         }
     }
 
+    @Test("one listener may use all shared room, and another keeps its own")
+    func sharedBound() async throws {
+        let loops = EventLoops(count: 2)
+        var settings = ListenerSettings(maxConnections: 1)
+        settings.sharedConnections = SharedConnections(count: 2, loops: loops)
+        let address = ListenAddress.tcp(host: "127.0.0.1", port: 0)
+        let busy = try await Listener.bind(
+            address, loops: loops, settings: settings, handler: LoopNamer())
+        let quiet = try await Listener.bind(
+            address, loops: loops, settings: settings, handler: LoopNamer())
+        var clients = try [busy, busy, busy, quiet].map { listener in
+            let client = try BlockingClient(port: listener.port)
+            #expect(client.get("/") != "")
+            return client
+        }
+        let waiting = try BlockingClient(port: quiet.port)
+        clients.removeFirst()
+        #expect(waiting.get("/") != "")
+        #expect(clients.allSatisfy { $0.get("/") != "" })
+        for listener in [busy, quiet] { await listener.drain(graceMilliseconds: 0) }
+        try await loops.shutdown()
+    }
+
     @Test("a drain closes idle connections, waits for short responses and then closes streams")
     func drain() async throws {
         let loops = EventLoops(count: 2)

@@ -318,9 +318,34 @@ struct TLSHandshakeTests {
         eventLoop.advanceTime(by: .seconds(1))
         #expect(channels.prefix(3).allSatisfy { !$0.isActive })
         #expect(channels.dropFirst(3).allSatisfy { $0.isActive })
+        // A listener without room for connections keeps fewer.
+        loop.handshakes.evict(beyond: 5)
+        eventLoop.advanceTime(by: .seconds(1))
+        #expect(channels.indices.filter { channels[$0].isActive } == Array(30..<35))
         loop.drain()
         eventLoop.advanceTime(by: .seconds(1))
         #expect(channels.allSatisfy { !$0.isActive })
+    }
+
+    @Test("may be as many as a reconnecting fleet, if the memory allows it")
+    func countMax() {
+        #expect(TLSHandshakeQueue.countMax(memoryBytes: 256 << 20) == 2_048)
+        #expect(TLSHandshakeQueue.countMax(memoryBytes: 8 << 30) == 16_384)
+    }
+
+    @Test("must make room when the listener is full")
+    func fullListener() throws {
+        var calls = 0
+        let limiter = ConnectionLimiter(maxConnections: 2, shared: nil, balancer: nil) {
+            calls += 1
+        }
+        let listener = EmbeddedChannel(handler: limiter)
+        let accepted = (0..<2).map { _ in EmbeddedChannel(loop: listener.embeddedEventLoop) }
+        for (number, channel) in accepted.enumerated() {
+            try listener.writeInbound(channel as any Channel)
+            #expect(calls == number)
+        }
+        for channel in accepted + [listener] { _ = try channel.finish() }
     }
 
     @Test("have one limit for all event loops, and a flood of one loop spares young ones")
