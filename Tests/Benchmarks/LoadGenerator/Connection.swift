@@ -1,7 +1,8 @@
-//  The streams of one gRPC method on one connection.
+//  The gRPC streams of one connection.
 
 final class Stream {
     let id: Int
+    fileprivate let kind: Connection.Kind
     /// When the requests that await a response were made, oldest first.
     var requestTimes: ArraySlice<Int> = []
     fileprivate(set) var isOpen = true
@@ -13,7 +14,10 @@ final class Stream {
     fileprivate var hasResponse = false
     fileprivate var partialMessage: [UInt8] = []
 
-    fileprivate init(id: Int) { self.id = id }
+    fileprivate init(id: Int, kind: Connection.Kind) {
+        self.id = id
+        self.kind = kind
+    }
 }
 
 final class Connection {
@@ -43,8 +47,8 @@ final class Connection {
     /// The header block of further streams, which refers to that table.
     private let laterHead: [UInt8]
 
-    init(port: UInt16, path: String, kind: Kind, options: Options) throws {
-        wire = Wire(try Socket(port: port, options: options))
+    init(_ socket: Socket, path: String, kind: Kind, options: Options) {
+        wire = Wire(socket)
         self.kind = kind
         func text(_ value: String) -> [UInt8] { [UInt8(value.utf8.count)] + value.utf8 }
         func field(_ index: UInt8, _ value: String) -> [UInt8] { [0x40 | index] + text(value) }
@@ -52,7 +56,7 @@ final class Connection {
         // The fields of etcd's Go client 3.7 for a call without a deadline. The path, authority,
         // content-type and user-agent have their names in the static table.
         var fields = [
-            field(4, path), field(1, "127.0.0.1:\(port)"), field(31, "application/grpc"),
+            field(4, path), field(1, "127.0.0.1:\(socket.port)"), field(31, "application/grpc"),
             field(58, "grpc-go/1.82.1"), field("te", "trailers"),
         ]
         if let token = options["token"] { fields.append(field("token", token)) }
@@ -66,9 +70,20 @@ final class Connection {
 
     var openStreams: Int { streams.count }
 
-    func open() -> Stream {
-        let stream = Stream(id: nextID)
-        wire.queue(.headers, flags: 4, on: nextID, (nextID == 1 ? firstHead : laterHead)[...])
+    /// Opens a stream of the connection's own method.
+    func open() -> Stream { open(kind, head: nextID == 1 ? firstHead : laterHead) }
+
+    /// Opens a stream of another method. It must not be the first stream.
+    func open(_ path: String, _ kind: Kind) -> Stream {
+        var head = laterHead
+        // The path is the third field. This form of it does not change the server's table.
+        head.replaceSubrange(2...2, with: [4, UInt8(path.utf8.count)] + path.utf8)
+        return open(kind, head: head)
+    }
+
+    private func open(_ kind: Kind, head: [UInt8]) -> Stream {
+        let stream = Stream(id: nextID, kind: kind)
+        wire.queue(.headers, flags: 4, on: nextID, head[...])
         streams[nextID] = stream
         nextID += 2
         return stream
@@ -92,7 +107,7 @@ final class Connection {
                 let window = min(wire.credit, wire.streamWindow + stream.credit)
                 let count = min(stream.unsent.count, window, Wire.frameSize)
                 guard count > 0 else { break }
-                let ends = kind == .call && count == stream.unsent.count
+                let ends = stream.kind == .call && count == stream.unsent.count
                 wire.queue(.data, flags: ends ? 1 : 0, on: stream.id, stream.unsent.prefix(count))
                 stream.unsent = stream.unsent.dropFirst(count)
                 stream.credit -= count
@@ -109,7 +124,7 @@ final class Connection {
             guard let stream = streams[frame.stream] else { return }
             if frame.kind == .window { stream.credit += number(frame.payload, 0) }
             if frame.kind == .data, !frame.payload.isEmpty { try take(frame.payload, of: stream) }
-            let isCancelled = kind == .cancelledCall && stream.hasResponse
+            let isCancelled = stream.kind == .cancelledCall && stream.hasResponse
             guard frame.endsStream || frame.kind == .reset || isCancelled else { return }
             if isCancelled {
                 wire.queue(.data, flags: 1, on: stream.id, [])
@@ -124,7 +139,7 @@ final class Connection {
     private func take(_ data: UnsafeRawBufferPointer, of stream: Stream) throws {
         stream.hasResponse = true
         wire.consume(data.count, on: stream.id, received: &stream.received)
-        guard kind == .stream else { return }
+        guard stream.kind == .stream else { return }
         stream.partialMessage += data
         let used = try Messages.split(stream.partialMessage[...]) { try onMessage(stream, $0) }
         stream.partialMessage.removeFirst(used)

@@ -4,7 +4,7 @@ import Glibc
 
 final class Load {
     static let keepAlive = "/etcdserverpb.Lease/LeaseKeepAlive"
-    private static let second = 1_000_000_000
+    static let second = 1_000_000_000
     /// Concurrent calls that store keys or grant leases.
     private static let setupStreams = 100
     private static let watchesOfStream = 100
@@ -21,6 +21,7 @@ final class Load {
     private(set) var end = now()
     private let options: Options
     private let ports: [UInt16]
+    private let sockets: SocketSettings
     private var connections: [Connection] = []
     /// Whether the standard input has ended.
     private var isStopped = false
@@ -29,10 +30,8 @@ final class Load {
 
     init(_ options: Options) throws {
         self.options = options
-        ports = try options.text("ports").split(separator: ",").map {
-            guard let port = UInt16($0) else { throw Failure(text: "\($0) is not a port") }
-            return port
-        }
+        ports = try options.ports()
+        sockets = try SocketSettings(options, bufferSize: 1 << 18)
     }
 
     /// Repeats the requests of a file in turn.
@@ -172,7 +171,7 @@ final class Load {
             let connection = try connect(to: port, "/etcdserverpb.Watch/Watch", .stream)
             connection.onEnd = { _, _ in throw Failure(text: "the server ended a watch stream") }
             connection.onMessage = { _, response in
-                try Messages.forEachField(of: response) { field in
+                try Messages.forEachField(of: response.dropFirst(5)) { field, _, _ in
                     switch field {
                     case 3: created += 1
                     case 4: throw Failure(text: "the server cancelled a watch")
@@ -192,7 +191,8 @@ final class Load {
     private func connect(to port: UInt16, _ path: String, _ kind: Connection.Kind) throws
         -> Connection
     {
-        let connection = try Connection(port: port, path: path, kind: kind, options: options)
+        let socket = try Socket(port: port, sockets)
+        let connection = Connection(socket, path: path, kind: kind, options: options)
         connections.append(connection)
         return connection
     }

@@ -14,6 +14,8 @@ private let usage = """
       fill keys= bytes=                 stores keys with values of this size, and ends by itself
       watches keys=                     creates idle watches
       leases keys= ttl=                 grants the leases 1 to `keys`, and keeps them alive
+      fleet first= clients= ttl=        clients with a connection, a lease and a watch each, which
+                                        are numbered from `first`; see Fleet.swift
     requests, watches  files of messages with their gRPC prefixes
     connections=1      are spread over the ports of 127.0.0.1
     streams=1          concurrent calls on each connection
@@ -41,6 +43,7 @@ struct LoadGenerator {
 
 private func run(_ words: ArraySlice<String>) throws {
     let options = try Options(words.dropFirst())
+    if words.first == "fleet" { return try Fleet(options).run() }
     let load = try Load(options)
     switch words.first {
     case "calls": try load.calls()
@@ -82,6 +85,13 @@ struct Options {
             throw Failure(text: "\(name) must be a positive integer")
         }
         return count
+    }
+
+    func ports() throws -> [UInt16] {
+        try text("ports").split(separator: ",").map {
+            guard let port = UInt16($0) else { throw Failure(text: "\($0) is not a port") }
+            return port
+        }
     }
 
     /// Returns the messages of the file that `name` names, with their prefixes; at least one.

@@ -3,6 +3,11 @@
 enum Messages {
     static func watch(_ key: String) -> [UInt8] { prefixed(field(1, field(1, Array(key.utf8)))) }
 
+    static func watch(_ key: String, end: String, from revision: Int) -> [UInt8] {
+        let range = field(1, Array(key.utf8)) + field(2, Array(end.utf8))
+        return prefixed(field(1, range + field(3, revision)))
+    }
+
     static func put(_ key: String, _ value: [UInt8]) -> [UInt8] {
         prefixed(field(1, Array(key.utf8)) + field(2, value))
     }
@@ -35,11 +40,12 @@ enum Messages {
         return bytes.count - rest.count
     }
 
-    /// Passes the number of each field of a message with its prefix to `handle`. The fields must be
-    /// varints or have a length, as all of etcd's responses do.
-    static func forEachField(of message: ArraySlice<UInt8>, _ handle: (Int) throws -> Void) rethrows
-    {
-        var rest = message.dropFirst(5)
+    /// Passes the number of each field of a message without its prefix to `handle`, with its value
+    /// or its bytes. The fields must be varints or have a length, as all of etcd's responses do.
+    static func forEachField(
+        of message: ArraySlice<UInt8>, _ handle: (Int, Int, ArraySlice<UInt8>) throws -> Void
+    ) rethrows {
+        var rest = message
         func varint() -> Int {
             var value = 0
             var shift = 0
@@ -53,9 +59,20 @@ enum Messages {
         while !rest.isEmpty {
             let tag = varint()
             let value = varint()
-            if tag & 7 == 2 { rest = rest.dropFirst(value) }
-            try handle(tag >> 3)
+            let length = tag & 7 == 2 ? value : 0
+            try handle(tag >> 3, value, rest.prefix(length))
+            rest = rest.dropFirst(length)
         }
+    }
+
+    /// Returns the integer that the field numbers of `path` lead to, or 0 if it is absent.
+    static func integer(at path: ArraySlice<Int>, of message: ArraySlice<UInt8>) -> Int {
+        var found = 0
+        forEachField(of: message) { field, value, bytes in
+            guard field == path.first else { return }
+            found = path.count == 1 ? value : integer(at: path.dropFirst(), of: bytes)
+        }
+        return found
     }
 
     private static func prefixed(_ message: [UInt8]) -> [UInt8] {

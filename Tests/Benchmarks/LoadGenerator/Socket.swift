@@ -3,35 +3,70 @@
 import COpenSSL
 import Glibc
 
+/// What all sockets of the process share.
+final class SocketSettings {
+    let bufferSize: Int
+    /// The context of OpenSSL; `nil` unless the options name a certificate.
+    fileprivate let tls: OpaquePointer?
+
+    init(_ options: Options, bufferSize: Int) throws {
+        self.bufferSize = bufferSize
+        tls = options["cert"] == nil ? nil : SSL_CTX_new(TLS_client_method())
+        guard let cert = options["cert"] else { return }
+        let key = try options.text("key")
+        guard SSL_CTX_use_certificate_chain_file(tls, cert) == 1,
+            SSL_CTX_use_PrivateKey_file(tls, key, SSL_FILETYPE_PEM) == 1
+        else { throw Failure(text: "cannot load \(cert) with \(key)") }
+        // The cipher that Go's clients offer first.
+        SSL_CTX_set_ciphersuites(tls, "TLS_AES_128_GCM_SHA256")
+        // The system's configuration may prefer a key exchange that takes many times as long.
+        var group = NID_X25519
+        SSL_CTX_ctrl(tls, SSL_CTRL_SET_GROUPS, 1, &group)
+        SSL_CTX_set_alpn_protos(tls, [2] + Array("h2".utf8), 3)
+        SSL_CTX_set_default_read_buffer_len(tls, bufferSize)
+        let mode =
+            SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER
+            | SSL_MODE_NO_AUTO_CHAIN
+        SSL_CTX_ctrl(tls, SSL_CTRL_MODE, Int(mode), nil)
+    }
+
+    deinit { SSL_CTX_free(tls) }
+}
+
+/// The server has refused or ended a connection.
+struct Disconnected: Error, CustomStringConvertible {
+    var description: String
+}
+
 final class Socket {
-    static let bufferSize = 1 << 18
+    private static let loopback: UInt32 = 0x7f00_0001
 
     let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-    private let tls: OpaquePointer?
+    let port: UInt16
+    let settings: SocketSettings
+    private var tls: OpaquePointer?
 
-    /// Connects, and completes the handshake of TLS if `options` names a certificate.
-    init(port: UInt16, options: Options) throws {
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = port.bigEndian
-        address.sin_addr.s_addr = inet_addr("127.0.0.1")
-        let descriptor = descriptor
-        let connected = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
-        guard connected == 0 else {
-            throw Failure(
-                text: "cannot connect to port \(port): \(String(cString: strerror(errno)))")
-        }
-        var on: Int32 = 1
-        setsockopt(
-            descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
-        tls = try options["cert"].map {
-            try Socket.handshake(descriptor, cert: $0, key: try options.text("key"))
+    /// Connects, and completes the handshake of TLS.
+    init(port: UInt16, _ settings: SocketSettings) throws {
+        self.port = port
+        self.settings = settings
+        try call(connect, Socket.loopback, port)
+        try connected()
+        guard tls == nil || SSL_connect(tls) == 1 else {
+            throw Failure(text: "the TLS handshake failed")
         }
         _ = fcntl(descriptor, F_SETFL, O_NONBLOCK)
+    }
+
+    /// Begins to connect from the address 127.0.0.1 plus `source`. Call `connected` when the socket
+    /// is writable. Then `send` and `receive` make the handshake of TLS.
+    init(port: UInt16, _ settings: SocketSettings, source: UInt32) throws {
+        self.port = port
+        self.settings = settings
+        _ = fcntl(descriptor, F_SETFL, O_NONBLOCK)
+        enable(IP_BIND_ADDRESS_NO_PORT, level: IPPROTO_IP)
+        try call(bind, Socket.loopback + source, 0)
+        try call(connect, Socket.loopback, port)
     }
 
     deinit {
@@ -39,24 +74,39 @@ final class Socket {
         close(descriptor)
     }
 
-    private static func handshake(_ descriptor: Int32, cert: String, key: String) throws
-        -> OpaquePointer
-    {
-        let context = SSL_CTX_new(TLS_client_method())
-        defer { SSL_CTX_free(context) }
-        guard SSL_CTX_use_certificate_chain_file(context, cert) == 1,
-            SSL_CTX_use_PrivateKey_file(context, key, SSL_FILETYPE_PEM) == 1
-        else { throw Failure(text: "cannot load \(cert) with \(key)") }
-        // The cipher that Go's clients offer first.
-        SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256")
-        SSL_CTX_set_alpn_protos(context, [2] + Array("h2".utf8), 3)
-        SSL_CTX_set_default_read_buffer_len(context, bufferSize)
-        let mode = SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER
-        SSL_CTX_ctrl(context, SSL_CTRL_MODE, Int(mode), nil)
-        guard let tls = SSL_new(context), SSL_set_fd(tls, descriptor) == 1, SSL_connect(tls) == 1
-        else { throw Failure(text: "the TLS handshake failed") }
+    func connected() throws {
+        enable(TCP_NODELAY, level: IPPROTO_TCP)
+        guard let context = settings.tls else { return }
+        tls = SSL_new(context)
+        guard tls != nil, SSL_set_fd(tls, descriptor) == 1 else {
+            throw Failure(text: "OpenSSL cannot create a connection")
+        }
+        SSL_set_connect_state(tls)
         SSL_set_read_ahead(tls, 1)
-        return tls
+    }
+
+    private func enable(_ option: Int32, level: Int) {
+        var on: Int32 = 1
+        setsockopt(descriptor, Int32(level), option, &on, socklen_t(MemoryLayout<Int32>.size))
+    }
+
+    private func call(
+        _ function: (Int32, UnsafePointer<sockaddr>?, socklen_t) -> Int32, _ host: UInt32,
+        _ port: UInt16
+    ) throws {
+        var address = sockaddr_in()
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_port = port.bigEndian
+        address.sin_addr.s_addr = host.bigEndian
+        let result = withUnsafePointer(to: &address) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                function(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+            }
+        }
+        guard result == 0 || errno == EINPROGRESS else {
+            throw Failure(
+                text: "cannot connect to port \(self.port): \(String(cString: strerror(errno)))")
+        }
     }
 
     var isSecure: Bool { tls != nil }
@@ -87,7 +137,9 @@ final class Socket {
             ? result < 0 && errno == EAGAIN
             : [SSL_ERROR_WANT_READ, SSL_ERROR_WANT_WRITE].contains(
                 SSL_get_error(tls, Int32(result)))
-        guard wouldBlock else { throw Failure(text: "the server closed the connection") }
-        return 0
+        if wouldBlock { return 0 }
+        // Otherwise OpenSSL would report this error for the next socket, too.
+        ERR_clear_error()
+        throw Disconnected(description: "the server closed the connection")
     }
 }

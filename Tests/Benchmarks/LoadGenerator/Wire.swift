@@ -33,12 +33,17 @@ final class Wire {
     var credit = 65535
     /// The initial send window of a stream.
     private(set) var streamWindow = 65535
+    /// Whether the server's settings have arrived.
+    private(set) var isEstablished = false
+    /// Whether the server has begun a graceful shutdown. Open streams continue.
+    private(set) var isDraining = false
     private var received = 0
-    private var input = [UInt8](repeating: 0, count: Socket.bufferSize)
+    private var input: [UInt8]
     private var inputCount = 0
 
     init(_ socket: Socket) {
         self.socket = socket
+        input = [UInt8](repeating: 0, count: socket.settings.bufferSize)
         var settings: [UInt8] = [0, 4]
         appendNumber(Wire.windowSize, bytes: 4, to: &settings)
         queue(.settings, on: 0, settings[...])
@@ -114,8 +119,11 @@ final class Wire {
                 streamWindow = number(frame.payload, at + 2)
             }
             queue(.settings, flags: 1, on: 0, [])
+            isEstablished = true
         case .ping where frame.flags & 1 == 0:
             queue(.ping, flags: 1, on: 0, ArraySlice(frame.payload))
+        case .goAway where number(frame.payload, 4) == 0:
+            isDraining = true
         case .goAway:
             throw Failure(text: "the server sent GOAWAY with code \(number(frame.payload, 4))")
         default:
