@@ -70,7 +70,8 @@ class Cluster:
                         for m in self.members]
         if row.has_users:
             self.enable_users()
-        v3load.fill(self.follower, KEYS, VALUE_BYTES, self.user)
+        if row.has_keys:
+            v3load.fill(self.follower, KEYS, VALUE_BYTES, self.user)
         harness.eventually(self.move_leader, harness.READY_SECONDS, "the first member as leader")
         self.running = stack.enter_context(contextlib.ExitStack())
         # {name: generator}; the row's own load has the name "".
@@ -216,6 +217,7 @@ class Row:
     slow_members: int = 0
     flags: tuple = ()
     has_users: bool = True
+    has_keys: bool = True
 
 
 ROWS = {

@@ -69,7 +69,7 @@ extension WAL {
             directory: place, metadata: metadata, segmentBytes: segmentBytes, finished: [],
             tail: Tail(
                 segment: HeldSegment(name: name, path: path, file: file), offset: head.count,
-                fileBytes: max(head.count, segmentBytes), zeroedBytes: head.count),
+                fileBytes: max(head.count, segmentBytes)),
             checksum: encoder.checksum, lastIndex: entries.last?.index ?? 0,
             hardState: hardState)
     }

@@ -290,6 +290,6 @@ extension WAL {
                 size = try file.size()
             }
         }
-        return Tail(segment: segment, offset: offset, fileBytes: size, zeroedBytes: offset)
+        return Tail(segment: segment, offset: offset, fileBytes: size)
     }
 }

@@ -7,76 +7,17 @@ package import RuntimeCore
 extension WAL {
     // MARK: Preparation
 
-    /// Writes zeros where later records will be appended, which makes their fsyncs faster: first in
-    /// the rest of the current segment, then in the next one. Each call allocates, writes and
-    /// fsyncs at most 1 MiB.
-    ///
-    /// A failure in the next segment, or a full disk, only makes appends slower. Any other failure
-    /// in the current segment makes the WAL unusable.
-    /// - Returns: whether there is more to do.
-    package func prepareNextSegment() throws(WALError) -> Bool {
+    /// Allocates up to 1 MiB more of the next segment. Without these calls, the switch to that
+    /// segment would have to allocate all of it while appends wait. An error leaves the WAL usable.
+    package func prepareNextSegment() throws(WALError) {
         try checkUsable()
-        if max(tail.offset, tail.zeroedBytes) < zeroingGoal.tail {
-            try zeroAhead()
-            return true
-        }
         try withFileErrors { () throws(FileError) in
             try nextSegment.advance(in: directory, segmentBytes: segmentBytes)
         }
-        return canPrepareNextSegment
     }
 
     /// Whether `prepareNextSegment` has work to do.
-    package var canPrepareNextSegment: Bool {
-        let goal = zeroingGoal
-        return max(tail.offset, tail.zeroedBytes) < goal.tail
-            || !nextSegment.isZeroed(to: goal.next)
-    }
-
-    /// Allocates another part of the next segment. Unlike `prepareNextSegment`, it writes no zeros.
-    /// Without this call, the switch to the next segment (a cut) would have to allocate the whole
-    /// segment while appends wait.
-    package func allocateNextSegment() throws(WALError) {
-        try checkUsable()
-        try withFileErrors { () throws(FileError) in
-            try nextSegment.allocate(in: directory, segmentBytes: segmentBytes)
-        }
-    }
-
-    /// Whether `allocateNextSegment` has work to do.
-    package var canAllocateNextSegment: Bool { !nextSegment.isAllocated(to: segmentBytes) }
-
-    /// The offsets up to which the current and the next segment should be filled with zeros.
-    ///
-    /// After the WAL is opened, each of the two segments gets only 1 MiB of zeros, until half a MiB
-    /// of records has been appended. So a member that starts and then stays idle does not fill two
-    /// whole segments with zeros.
-    private var zeroingGoal: (tail: Int, next: Int) {
-        let step = SegmentPreparation.stepBytes
-        guard tail.segment.name.sequence == initialEnd.segment,
-            tail.offset < initialEnd.offset + step / 2
-        else { return (segmentBytes, segmentBytes) }
-        return (min(initialEnd.offset + step, segmentBytes), min(step, segmentBytes))
-    }
-
-    private func zeroAhead() throws(WALError) {
-        let start = max(tail.offset, tail.zeroedBytes)
-        let zeros = SegmentPreparation.zeros(from: start, to: segmentBytes)
-        do throws(FileError) {
-            try tail.segment.file.write(zeros, at: start)
-        } catch {
-            guard error.kind == .noSpace else { throw fail(error, tail.segment.path) }
-            // Zeros after the last record are harmless, even if only some were written. Do not try
-            // again in this segment.
-            tail.zeroedBytes = segmentBytes
-            tail.fileBytes = max(tail.fileBytes, start + zeros.count)
-            throw WALError(error, path: tail.segment.path)
-        }
-        tail.zeroedBytes = start + zeros.count
-        tail.fileBytes = max(tail.fileBytes, tail.zeroedBytes)
-        hasUnsynced = true
-        try sync()
-    }
+    package var canPrepareNextSegment: Bool { nextSegment.allocatedBytes < segmentBytes }
 
     // MARK: Switching segments
 
@@ -140,7 +81,7 @@ extension WAL {
         finished.append(tail.segment)
         tail = Tail(
             segment: HeldSegment(name: name, path: path, file: candidate.file), offset: head,
-            fileBytes: max(head, segmentBytes), zeroedBytes: candidate.zeroedBytes)
+            fileBytes: max(head, segmentBytes))
         do throws(FileError) {
             try directory.fileSystem.syncDirectory(directory.path)
         } catch {
@@ -187,8 +128,7 @@ extension WAL {
     }
 
     /// Deletes the oldest released segments while there are more than `number` segments in total. A
-    /// `number` of 0 keeps all, as in etcd. A file may be renamed and reused for a later segment
-    /// instead of being deleted.
+    /// `number` of 0 keeps all, as in etcd.
     ///
     /// - Parameter limit: the maximum number of segments that this call deletes.
     /// - Returns: the former paths of the deleted segments.
@@ -202,9 +142,7 @@ extension WAL {
             // Oldest first, so that a crash leaves no gap.
             for name in names.dropLast(number).prefix(limit) where name < oldestHeld {
                 let path = directory.path(of: name)
-                if try !nextSegment.recycle(path, in: directory) {
-                    try directory.fileSystem.remove(path)
-                }
+                try directory.fileSystem.remove(path)
                 purged.append(path)
             }
             if !purged.isEmpty { try directory.fileSystem.syncDirectory(directory.path) }

@@ -21,13 +21,20 @@ package final class WAL {
         /// The offset up to which zeros have really been written. Beyond it the blocks are only
         /// allocated. An fsync of such blocks must also write the file system's journal, and takes
         /// several times as long.
-        var zeroedBytes: Int
+        var zeroedBytes = 0
     }
 
     /// A term, index or segment number at or above this limit counts as corruption, because
     /// incrementing it could overflow. The limit is far above the numbers that a member accepts
     /// from its peers.
     static let numberLimit: UInt64 = 3 << 61
+
+    /// The number of zeros that are written at a time: enough for hundreds of small records, and
+    /// few enough that the append which carries them takes only a little longer.
+    static let zeroAheadBytes = 128 << 10
+    /// Only an append of at most this size is followed by zeros. For larger ones, writing every
+    /// block twice would cost more than it saves.
+    static let smallWriteBytes = 32 << 10
 
     let directory: WALDirectory
     /// The encoded IDs of the member and the cluster. Every segment begins with a copy.
@@ -50,8 +57,6 @@ package final class WAL {
     /// Whether all written entries, terms and votes are durable, so that they may be acknowledged.
     package private(set) var isDurable = true
     var nextSegment = SegmentPreparation()
-    /// The end of the WAL when it was opened.
-    let initialEnd: LogPosition
     /// The reason why the WAL is unusable; `nil` while it can be used.
     private(set) var failure: WALError?
 
@@ -69,7 +74,6 @@ package final class WAL {
         self.hardState = hardState
         syncedEnd = LogPosition(
             segment: tail.segment.name.sequence, offset: tail.offset, checksum: checksum)
-        initialEnd = syncedEnd
     }
 
     deinit { closeFiles() }
@@ -116,6 +120,7 @@ package final class WAL {
             encoder.append(state)
         }
         try writeEncoded()
+        if !entries.isEmpty, encoder.bytes.count <= Self.smallWriteBytes { try zeroAhead() }
         lastIndex = last
         let after = state ?? before
         self.hardState = after
@@ -148,7 +153,7 @@ package final class WAL {
         try cutIfFull()
     }
 
-    /// Fsyncs the WAL, deletes the prepared files and releases all locks. The WAL is unusable
+    /// Fsyncs the WAL, deletes the prepared file and releases all locks. The WAL is unusable
     /// afterwards.
     package func close() {
         guard failure == nil else {
@@ -219,6 +224,20 @@ package final class WAL {
         tail.fileBytes = max(tail.fileBytes, tail.offset)
     }
 
+    /// Writes zeros after the last record if the previous zeros are used up. The next fsync then
+    /// updates the file system's metadata once, for all records that will replace these zeros.
+    private func zeroAhead() throws(WALError) {
+        guard tail.zeroedBytes <= tail.offset, tail.offset < tail.fileBytes else { return }
+        tail.zeroedBytes = min(tail.offset + Self.zeroAheadBytes, tail.fileBytes)
+        do throws(FileError) {
+            let zeros = [UInt8](repeating: 0, count: tail.zeroedBytes - tail.offset)
+            try tail.segment.file.write(zeros, at: tail.offset)
+        } catch {
+            // These bytes read as zeros in any case, so a full disk does no harm here.
+            if error.kind != .noSpace { throw fail(error, tail.segment.path) }
+        }
+    }
+
     /// After a failed write of `count` bytes, overwrites the bytes after the tail's end with zeros,
     /// durably: a crash must not leave a mixture of this attempt and the next one.
     private func rollBack(_ count: Int) throws(WALError) {
@@ -243,7 +262,6 @@ package final class WAL {
                 throw fail(error, path)
             }
             tail.fileBytes = tail.offset
-            tail.zeroedBytes = min(tail.zeroedBytes, tail.offset)
         }
         hasUnsynced = true
         try sync()

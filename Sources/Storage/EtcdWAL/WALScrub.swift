@@ -83,7 +83,7 @@ package struct WALScrub: Sendable {
         guard isInLog else {
             return needed.snapshot == log.snapshot ? StorageCorruption(.database, problem) : nil
         }
-        // A segment that is purged during the pass may be reused, and then looks corrupted.
+        // A segment that is purged during the pass would look like a lost one.
         let present = try segments(in: fileSystem)
         if position.segment < needed.firstSegment, !present.contains(position.segment) {
             let next = present.first { $0 > position.segment } ?? .max

@@ -461,7 +461,7 @@ final class SimulatedMember {
         kill()
         respondedUpTo = 0
         // Garbage in the log cannot be told from damage to acknowledged entries, and is no effect
-        // of a mere crash: segments are filled with zeros before they are used.
+        // of a mere crash: the allocated rest of a segment reads as zeros.
         disk.crash(plan.crashMode, sparing: SimulatedMember.directory.wal, random: &random)
     }
 

@@ -100,7 +100,7 @@ import Testing
             let fixture = WALFixture(segmentBytes: 700)
             let wal = try fixture.create()
             for number in 1...count {
-                if number % 3 == 0 { _ = try wal.prepareNextSegment() }
+                if number % 3 == 0 { try wal.prepareNextSegment() }
                 try wal.append(
                     entries: [entry(number, bytes: 70)], hardState: nil, mustSync: true)
                 try wal.append(
@@ -137,7 +137,7 @@ import Testing
         let wal = try WAL.create(
             fileSystem: fileSystem, directory: directory, metadata: WALFixture.metadata,
             segmentBytes: 3 << 20)
-        while try wal.prepareNextSegment() {}
+        try wal.prepareWholeSegment()
         for number in 1...25 as ClosedRange<UInt64> {
             try wal.append(
                 entries: [entry(number, bytes: 300_000)], hardState: state(1, commit: number),
@@ -164,7 +164,7 @@ import Testing
         #expect(rest.entries.isEmpty && rest.hardState == state(1, commit: 25))
         again.releaseSegments(upTo: 25)
         #expect(try again.purge(keeping: 1).count == 2)
-        while try again.prepareNextSegment() {}
+        try again.prepareWholeSegment()
         again.close()
         #expect(try fileSystem.list(directory) == [names[2]])
     }

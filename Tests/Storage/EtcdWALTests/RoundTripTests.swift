@@ -26,12 +26,14 @@ import Testing
     @Test func aBatchIsOneWriteAndOneSync() throws {
         let fixture = WALFixture()
         let wal = try fixture.create()
+        // The first append also writes zeros ahead.
+        try wal.append(entries: entries(1...1), hardState: nil, mustSync: true)
         var operations: [DiskOperation.Kind] = []
         fixture.disk.intercept = { operation in
             operations.append(operation.kind)
             return nil
         }
-        try wal.append(entries: entries(1...10), hardState: state(1, commit: 3), mustSync: true)
+        try wal.append(entries: entries(2...10), hardState: state(1, commit: 3), mustSync: true)
         #expect(operations == [.write, .sync])
         try wal.append(entries: [], hardState: state(1, commit: 4), mustSync: false)
         #expect(operations == [.write, .sync, .write])
@@ -171,7 +173,7 @@ import Testing
                 try wal.saveSnapshot(start)
                 wal.releaseSegments(upTo: start.index)
             case 2: _ = try wal.purge(keeping: 1 + random.below(3))
-            case 3, 4: _ = try wal.prepareNextSegment()
+            case 3, 4: try wal.prepareNextSegment()
             case 5:
                 hard.commit = LogIndex(
                     hard.commit.rawValue

@@ -1,4 +1,4 @@
-//  Segments: names, cutting, preparation, reuse and purging; and full or failing disks.
+//  Segments: names, cutting, preparation and purging; and full or failing disks.
 
 import EtcdProto
 import Raft
@@ -13,7 +13,7 @@ import Testing
     static func filled(_ fixture: WALFixture, prepares: Bool = false) throws -> WAL {
         let wal = try fixture.create()
         for number in 1...40 as ClosedRange<UInt64> {
-            if prepares { while try wal.prepareNextSegment() {} }
+            if prepares { try wal.prepareWholeSegment() }
             try wal.append(
                 entries: [entry(number, bytes: 90)], hardState: state(1, commit: number),
                 mustSync: true)
@@ -64,41 +64,58 @@ import Testing
         let fixture = WALFixture(segmentBytes: large)
         let wal = try fixture.create()
         try wal.append(entries: [entry(1, bytes: large / 4)], hardState: nil, mustSync: true)
-        var steps = 0
-        while fixture.prepared == nil {
-            #expect(try wal.prepareNextSegment())
-            steps += 1
-        }
-        #expect(steps == 3)
+        try wal.prepareNextSegment()
+        #expect(wal.canPrepareNextSegment)
         let prepared = try #require(fixture.prepared)
         try wal.append(entries: [entry(2, bytes: large)], hardState: nil, mustSync: true)
         #expect(fixture.segments.count == 2)
         #expect(fixture.disk.inode(fixture.path(fixture.segments[1])) === prepared)
         #expect(prepared.current.count == large)
-        // The missing part is prepared in place.
-        #expect(try wal.prepareNextSegment())
-        while try wal.prepareNextSegment() {}
+        try wal.prepareWholeSegment()
         #expect(fixture.prepared != nil)
         wal.close()
         #expect(try fixture.disk.list(WALFixture.directory) == fixture.segments)
     }
 
-    @Test func wholeSegmentsAreZeroedOnlyOnceTheLogGrows() throws {
-        let step = SegmentPreparation.stepBytes
-        let fixture = WALFixture(segmentBytes: 3 * step)
+    @Test(arguments: [(1_000, 1), (20_000, 3), (40_000, 0)])
+    func zerosShareTheSyncOfASmallAppend(bytes: Int, zeroWrites: Int) throws {
+        let fixture = WALFixture(segmentBytes: 1 << 20)
         let wal = try fixture.create()
-        while try wal.prepareNextSegment() {}
-        #expect(wal.tail.zeroedBytes == wal.tail.offset + step)
-        #expect(wal.nextSegment.current?.zeroedBytes == step)
-        // The space is reserved all the same.
-        #expect(fixture.prepared?.current.count == 3 * step)
-        try wal.append(entries: [entry(1, bytes: 90)], hardState: nil, mustSync: true)
-        #expect(!wal.canPrepareNextSegment)
+        var operations: [DiskOperation] = []
+        fixture.disk.intercept = { operation in
+            operations.append(operation)
+            return nil
+        }
+        let written = entries(1...15, bytes: bytes)
+        for (commit, entry) in zip(UInt64(1)..., written) {
+            try wal.append(entries: [entry], hardState: nil, mustSync: true)
+            try wal.append(entries: [], hardState: state(1, commit: commit), mustSync: false)
+        }
+        #expect(operations.count { $0.kind == .sync } == written.count)
+        #expect(operations.count { $0.kind == .write } == 2 * written.count + zeroWrites)
+        fixture.disk.losePower()
+        #expect(try fixture.contents().entries == written)
+    }
 
-        try wal.append(entries: [entry(2, bytes: step / 2)], hardState: nil, mustSync: true)
-        while wal.canPrepareNextSegment { _ = try wal.prepareNextSegment() }
-        #expect(wal.tail.zeroedBytes == 3 * step)
-        #expect(wal.nextSegment.current?.zeroedBytes == 3 * step)
+    @Test func anAppendNeedsNoRoomForItsZeros() throws {
+        let fixture = WALFixture()
+        let wal = try fixture.create()
+        fixture.disk.writableBytes = 200
+        try wal.append(entries: entries(1...1), hardState: nil, mustSync: true)
+        fixture.disk.writableBytes = Int.max
+        try wal.append(entries: entries(2...3), hardState: nil, mustSync: true)
+        fixture.disk.losePower()
+        #expect(try fixture.contents().entries == entries(1...3))
+    }
+
+    @Test func anInputOutputErrorInTheZerosMakesTheWALUnusable() throws {
+        let fixture = WALFixture(segmentBytes: 1 << 20)
+        let wal = try fixture.create()
+        fixture.disk.intercept = { $0.count == WAL.zeroAheadBytes ? .inputOutput : nil }
+        let error = #expect(throws: WALError.self) {
+            try wal.append(entries: entries(1...1), hardState: nil, mustSync: true)
+        }
+        #expect(error?.kind == .unusable)
     }
 
     @Test func theNextSegmentIsAllocatedInSteps() throws {
@@ -107,7 +124,7 @@ import Testing
         let wal = try fixture.create()
         while wal.canPrepareNextSegment {
             let used = fixture.disk.usedBytes
-            _ = try wal.prepareNextSegment()
+            try wal.prepareNextSegment()
             #expect(fixture.disk.usedBytes - used <= step)
         }
         #expect(fixture.prepared?.current.count == 3 * step)
@@ -116,14 +133,14 @@ import Testing
     @Test func leftOverPreparationsAreRemovedAtTheStart() throws {
         let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try SegmentTests.filled(fixture)
-        while try wal.prepareNextSegment() {}
+        try wal.prepareWholeSegment()
         #expect(try fixture.disk.list(WALFixture.directory) != fixture.segments)
         fixture.disk.endProcess()
         _ = try fixture.open()
         #expect(try fixture.disk.list(WALFixture.directory) == fixture.segments)
     }
 
-    @Test func onlyReleasedSegmentsArePurgedAndOneIsUsedAgain() throws {
+    @Test func onlyReleasedSegmentsArePurged() throws {
         let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try SegmentTests.filled(fixture)
         let before = fixture.segments
@@ -133,30 +150,10 @@ import Testing
         wal.releaseSegments(upTo: index)
         #expect(try wal.purge(keeping: 0).isEmpty)
         #expect(try wal.purge(keeping: before.count - 1).count == 1)
-        let old = try #require(fixture.prepared)
-        #expect(old.current.contains { $0 != 0 })
         let purged = try wal.purge(keeping: 1)
         #expect(purged == before[1...2].map { "\(WALFixture.directory)/\($0)" })
         #expect(fixture.segments == Array(before[3...]))
         #expect(try fixture.contents(at: index, term: 1).entries.last == entry(40, bytes: 90))
-    }
-
-    @Test(arguments: [false, true])
-    func aRecycledSegmentShowsNothingOfItsPast(isReady: Bool) throws {
-        let fixture = WALFixture(segmentBytes: 1_000)
-        let wal = try SegmentTests.filled(fixture)
-        try wal.saveSnapshot(WALSnapshot(index: 40, term: 1))
-        wal.releaseSegments(upTo: 40)
-        _ = try wal.purge(keeping: fixture.segments.count - 1)
-        let old = try #require(fixture.prepared)
-        while isReady, try wal.prepareNextSegment() {}
-        try wal.append(entries: [entry(41, bytes: 990)], hardState: nil, mustSync: true)
-        #expect(fixture.disk.inode(fixture.path(fixture.segments.last!)) === old)
-        let used = frameOffsets(fixture.tail).last!
-        #expect(fixture.tail.count == 1_000)
-        #expect(fixture.tail.suffix(from: used).allSatisfy { $0 == 0 })
-        try wal.append(entries: [entry(42, bytes: 10)], hardState: nil, mustSync: true)
-        #expect(try fixture.contents(at: 40, term: 1).entries.map(\.index) == [41, 42])
     }
 
     // MARK: disk errors
@@ -204,12 +201,10 @@ import Testing
     @Test func noPreparationOnAFullDisk() throws {
         let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try fixture.create()
-        #expect(try wal.prepareNextSegment())
-        fixture.disk.writableBytes = 10
+        fixture.disk.capacity = fixture.disk.usedBytes
         let error = #expect(throws: WALError.self) { try wal.prepareNextSegment() }
         #expect(error?.isNoSpace == true)
         #expect(try fixture.disk.list(WALFixture.directory) == fixture.segments)
-        fixture.disk.writableBytes = Int.max
         try wal.append(entries: entries(1...3), hardState: nil, mustSync: true)
         #expect(try fixture.contents().entries == entries(1...3))
     }
@@ -219,7 +214,7 @@ import Testing
         let fixture = WALFixture(segmentBytes: 2 * step)
         let wal = try fixture.create()
         fixture.disk.capacity = fixture.disk.usedBytes + step
-        let error = #expect(throws: WALError.self) { try wal.allocateNextSegment() }
+        let error = #expect(throws: WALError.self) { try wal.prepareNextSegment() }
         #expect(error?.isNoSpace == true)
         #expect(fixture.prepared == nil)
     }
@@ -229,7 +224,7 @@ import Testing
         let fixture = WALFixture(segmentBytes: 2 * step)
         let wal = try fixture.create()
         try wal.append(entries: entries(1...1), hardState: nil, mustSync: true)
-        try wal.allocateNextSegment()
+        try wal.prepareNextSegment()
         // Too little for the rest of the next segment, even with the rest of the current one.
         fixture.disk.capacity = 2 * step
         #expect(try wal.cutToPrepared())

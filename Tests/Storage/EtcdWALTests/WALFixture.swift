@@ -7,6 +7,10 @@ import RuntimeCore
 import TestSupport
 
 extension WAL {
+    func prepareWholeSegment() throws(WALError) {
+        while canPrepareNextSegment { try prepareNextSegment() }
+    }
+
     /// Examines and opens a log.
     static func open(
         fileSystem: any FileSystem, directory: String, at start: WALSnapshot, segmentBytes: Int
@@ -59,7 +63,7 @@ struct WALFixture {
 
     /// The file that becomes the next segment.
     var prepared: SimulatedDisk.Inode? {
-        disk.inode(path("0.tmp")) ?? disk.inode(path("1.tmp"))
+        disk.inode(path("0.tmp"))
     }
 
     /// Content of the last segment.

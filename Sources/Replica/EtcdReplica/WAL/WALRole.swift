@@ -40,21 +40,8 @@ package struct WALRole: Role {
     private var nextRetry: Instant?
     private var nextPurge: Instant
     private var isStopped = false
-    /// Whether the next segment still needs preparation, which happens in steps while the role is
-    /// idle.
-    private var mustPrepare = true
-    /// When the preparation continues after a failure.
+    /// When the preparation of the next segment continues after a failure.
     private var nextPreparation = Instant(nanoseconds: 0)
-    /// When the preparation may fill the next segment with zeros again, after a large write. Until
-    /// then it only allocates space.
-    private var nextZeros = Instant(nanoseconds: 0)
-
-    /// After a write of at least this size, the zero-filling of the next segment pauses, in
-    /// proportion to the size. Prefilled zeros make the fsyncs of small writes faster, but between
-    /// large writes they would take half of the disk's time.
-    private static let largeWriteBytes = 64 << 10
-    private static let largeWritePauseMilliseconds = 25
-    private static let pauseMillisecondsMax = 200
 
     /// Creates the role.
     ///
@@ -81,9 +68,7 @@ package struct WALRole: Role {
     package var wakeAt: Instant? {
         if isStopped { return nil }
         if let nextRetry { return nextRetry }
-        guard mustPrepare else { return nextPurge }
-        let step = wal.canAllocateNextSegment ? nextPreparation : max(nextPreparation, nextZeros)
-        return min(step, nextPurge)
+        return wal.canPrepareNextSegment ? min(nextPreparation, nextPurge) : nextPurge
     }
 
     package mutating func run(_ inputs: [WALInput], now: ClockReading, outputs: inout [WALOutput]) {
@@ -156,7 +141,6 @@ package struct WALRole: Role {
                 waiting.removeFirst()
             case .leaveSegment(let sequence):
                 try wal.cut(after: sequence)
-                mustPrepare = wal.canPrepareNextSegment
                 waiting.removeFirst()
             case .close:
                 close()
@@ -223,20 +207,13 @@ package struct WALRole: Role {
             note(entries, written: written, synced: clock.monotonic())
         }
         try wal.cutIfFull()
-        mustPrepare = wal.canPrepareNextSegment
     }
 
-    private mutating func note(_ entries: [Entry], written: Instant, synced: Instant) {
+    private func note(_ entries: [Entry], written: Instant, synced: Instant) {
         let took = synced.nanoseconds(since: written)
         metrics.walSync.observe(nanoseconds: took)
         let bytes = entries.reduce(0) { $0 + $1.data.count + 32 }
         metrics.walWriteBytes.add(UInt64(bytes))
-        if bytes >= WALRole.largeWriteBytes {
-            let pause = bytes * WALRole.largeWritePauseMilliseconds / WALRole.largeWriteBytes
-            let end = synced.advanced(
-                byMilliseconds: UInt64(min(pause, WALRole.pauseMillisecondsMax)))
-            nextZeros = max(nextZeros, end)
-        }
         if took > settings.slowSyncMilliseconds * 1_000_000 {
             logger.warning(
                 "slow fdatasync",
@@ -305,7 +282,9 @@ package struct WALRole: Role {
     private mutating func makeRoom(_ now: Instant) throws(WALError) -> Bool {
         // Only the first attempt deletes old files, because it leaves none for later attempts.
         let hasPurged = nextRetry == nil ? purge(now, limit: .max) : false
-        // Old segments are recycled into the next one, which may therefore have the space.
+        // Give their space to a new segment. If the current one grew into it instead, no segment
+        // would ever become old again.
+        if hasPurged { prepare(now) }
         return try wal.cutToPrepared() || hasPurged
     }
 
@@ -321,6 +300,7 @@ package struct WALRole: Role {
                 hasPurged = true
                 // Continue in the next run, after the writes that have arrived in the meantime.
                 nextPurge = now
+                nextPreparation = now
                 logger.info("purged file", metadata: ["path": "\(name)"])
             }
             // Keep all snapshot files while the WAL record of a snapshot waits for free space,
@@ -350,13 +330,9 @@ package struct WALRole: Role {
     // MARK: idle work
 
     private mutating func prepare(_ now: Instant) {
-        guard mustPrepare, now >= nextPreparation else { return }
+        guard wal.canPrepareNextSegment, now >= nextPreparation else { return }
         do throws(WALError) {
-            if now < nextZeros {
-                try wal.allocateNextSegment()
-            } else {
-                mustPrepare = try wal.prepareNextSegment()
-            }
+            try wal.prepareNextSegment()
         } catch {
             // Not critical: when the WAL needs the next segment, it creates the segment itself, or
             // finds the disk full and reports that to clients. Retries are rare, because the

@@ -89,25 +89,18 @@ struct WALRoleTests {
                 hardState: HardState(term: 1, vote: 1, commit: commit), mustSync: true))
     }
 
-    @Test(
-        "no zeros are written between large writes",
-        arguments: [(5_000, 0), (100_000, 38), (1 << 20, 200)] as [(Int, UInt64)])
-    func preparationPauses(bytes: Int, milliseconds: UInt64) throws {
+    @Test("no write or fsync between two appends delays the second one")
+    func leavesTheDiskIdle() throws {
         let bench = try WALBench()
-        #expect(bench.run([append(1, bytes: bytes)]) == ["persisted 1"])
-        var writes = 0
+        #expect(bench.run([append(1, bytes: 5_000)]) == ["persisted 1"])
         bench.disk.intercept = { operation in
-            if operation.kind == .write { writes += 1 }
+            #expect(operation.kind != .write && operation.kind != .sync)
             return nil
         }
-        if milliseconds > 0 {
-            bench.milliseconds = milliseconds - 1
-            for _ in 0..<3 { _ = bench.run([]) }
-            #expect(writes == 0)
+        for _ in 0..<3 {
+            bench.milliseconds += 1_000
+            #expect(bench.run([]).isEmpty)
         }
-        bench.milliseconds = milliseconds
-        for _ in 0..<3 { _ = bench.run([]) }
-        #expect(writes > 0)
     }
 
     // MARK: snapshots
@@ -202,8 +195,8 @@ struct WALRoleTests {
         #expect(try bench.segments().first == 4)
     }
 
-    @Test("the only old segment is used as the next one")
-    func usesPreparedSegment() throws {
+    @Test("the space of an old segment is used for the next one")
+    func usesPurgedSpace() throws {
         let bench = try WALBench()
         fillSegments(bench, count: 5)
         bench.fill(leaving: 0)
@@ -216,6 +209,18 @@ struct WALRoleTests {
         bench.disk.capacity = .max
         try bench.commitDatabase(at: 5)
         #expect(try bench.reopened().entries.map(\.index) == [6, 7])
+    }
+
+    @Test("the prepared segment takes a write that the full disk has rejected")
+    func usesPreparedSegment() throws {
+        let bench = try WALBench()
+        #expect(bench.run([]).isEmpty)
+        bench.fill(leaving: 0)
+        for number in UInt64(1)...2 {
+            #expect(bench.run([append(number, bytes: 3_000)]) == ["persisted \(number)"])
+        }
+        #expect(try bench.segments() == [0, 1])
+        #expect(try bench.reopened().entries.map(\.index) == [1, 2])
     }
 
     // MARK: closing
@@ -252,7 +257,7 @@ struct WALRoleTests {
     // MARK: the next segment
 
     @Test("the next segment is allocated between large writes, so that no cut waits for that")
-    func allocatesDuringPause() throws {
+    func allocatesBetweenWrites() throws {
         let bench = try WALBench()
         let now = ManualClock.start.monotonic
         #expect(bench.run([append(1, bytes: 1 << 20)]) == ["persisted 1"])
@@ -271,8 +276,7 @@ struct WALRoleTests {
             byMilliseconds: Limits.segmentRetryMilliseconds)
         for number in UInt64(1)...3 {
             #expect(bench.run([append(number, bytes: 10)]) == ["persisted \(number)"])
-            // The zeros of the current segment come first, and need no room.
-            for _ in 0..<2 { #expect(bench.run([]).isEmpty) }
+            #expect(bench.run([]).isEmpty)
             #expect(bench.role.wakeAt == later)
         }
     }
