@@ -3,6 +3,8 @@
 # Usage: scripts/bench.sh [ROW]...                         three members, as production runs them
 #        scripts/bench.sh large|scale|sizes|space|hostile  one member, for sizing
 #        scripts/bench.sh store                            three members of ours with 10 GB each
+#        scripts/bench.sh cold                             a database larger than the memory
+#        scripts/bench.sh fleet                            30 000 clients, and their reconnect storms
 #        scripts/bench.sh archive                          puts with an archive, and its replay
 #        scripts/bench.sh chart                            draws the chart of the README
 #        scripts/bench.sh cores [ROW]...                   one member on 1, 2, 4 ... cores
@@ -20,7 +22,7 @@ fi
 export ETCD_SWIFT_BINARY LOAD_GENERATOR
 venv=$(scripts/venv.sh)
 case ${1:-} in
-large | scale | sizes | space | hostile | store | archive | chart) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" ;;
+large | scale | sizes | space | hostile | store | cold | fleet | archive | chart) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" ;;
 cores) exec "$venv/bin/python" Tests/Benchmarks/v3cores.py "${@:2}" ;;
 etcd-tool) exec "$venv/bin/python" Tests/Benchmarks/v3tool.py "${@:2}" ;;
 esac

@@ -52,6 +52,10 @@ package struct LookupHint {
 
 /// A bucket in one committed state. Retains its read transaction. Can be used on any thread.
 package struct BucketView: Sendable {
+    /// `prefetchLeaves` requests only the first page of a larger leaf, because the wanted record
+    /// may be a small one beside a value of a megabyte.
+    private static let prefetchedLeafPagesMax = 32
+
     package let transaction: ReadTransaction
     let root: BucketRoot
     /// The page that contains the bucket's entry in the directory of buckets. Its checksum also
@@ -102,6 +106,37 @@ package struct BucketView: Sendable {
         if leaf.hasElementChecksums { return element.storedChecksum == element.computedChecksum }
         if !hint.isVerified { hint.isVerified = transaction.space.matches(leaf, hint.reference) }
         return hint.isVerified
+    }
+
+    /// Starts to read the leaves of `keys` from the disk, and returns their size in pages. It waits
+    /// only for branches and for the first pages of the leaves, which it requests together.
+    ///
+    /// Nothing is verified here. A corrupted page is skipped, and reported by its reader.
+    package func prefetchLeaves(of keys: [Bytes]) -> Int {
+        guard case .page(let top) = root else { return 0 }
+        let space = transaction.space
+        var pages = keys.map { _ in top.number }
+        for _ in 0..<Format.depthMax {
+            // All leaves have the same depth, so one page tells whether they have been reached.
+            guard pages.first.flatMap(space.unverifiedPage)?.isLeaf == false else { break }
+            for index in keys.indices {
+                guard let branch = space.unverifiedPage(pages[index]), !branch.isLeaf,
+                    let child = keys[index].withUnsafeBytes({ branch.childIndex($0) })
+                else { continue }
+                pages[index] = branch.child(child)
+            }
+        }
+        let leaves = Set(pages).sorted()
+        if leaves.count > 1 { transaction.prefetch(leaves) }
+        var total = 0
+        for leaf in leaves {
+            let length = (space.unverifiedPage(leaf)?.extent ?? 0) / space.pageSize
+            if (2...Self.prefetchedLeafPagesMax).contains(length) {
+                transaction.prefetch(CollectionOfOne(leaf), length: length)
+            }
+            total += length
+        }
+        return total
     }
 
     package func makeCursor() -> Cursor { Cursor(self) }

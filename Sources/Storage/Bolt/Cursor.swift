@@ -18,10 +18,9 @@ package struct Cursor: Sendable {
     }
 
     /// The maximum number of pages that an iteration reads ahead: in total, and for a single leaf.
-    /// The second limit exists because the size of a leaf is only an estimate, and the rest of a
-    /// long value may not be needed.
+    /// The second limit exists because the size of a leaf is only an estimate.
     private static let readAheadPages = 256
-    private static let readAheadLeafPages = 8
+    private static let readAheadLeafPages = 32
     /// An iteration begins to read ahead only after this many leaves.
     private static let shortScanLeaves = 8
 
@@ -39,6 +38,8 @@ package struct Cursor: Sendable {
     private var valueCount = 0
     /// How many more leaves the cursor enters before it reads ahead.
     private var leavesUntilReadAhead = Cursor.shortScanLeaves
+    /// How many pages of each leaf the cursor has last read ahead.
+    private var requestedPages = 1
     /// Whether the current element is a bucket and not a value.
     package private(set) var isBucket = false
 
@@ -80,7 +81,7 @@ package struct Cursor: Sendable {
             guard let child = current.childIndex(key) else { break }
             steps.append(Step(page: number, index: child, count: current.count))
             number = current.child(child)
-            page = bucket.transaction.space.page(current.reference(child))
+            page = bucket.transaction.wholePage(current.reference(child))
         }
         return fail(number)
     }
@@ -118,7 +119,7 @@ package struct Cursor: Sendable {
             guard page.count > 0, steps.count < Format.depthMax else { return fail(number) }
             steps.append(Step(page: number, index: 0, count: page.count))
             number = page.child(0)
-            guard let next = bucket.transaction.space.page(page.reference(0)) else {
+            guard let next = bucket.transaction.wholePage(page.reference(0)) else {
                 return fail(number)
             }
             page = next
@@ -148,7 +149,9 @@ package struct Cursor: Sendable {
             guard child < branch.count else { continue }
             steps.append(Step(page: step.page, index: child, count: step.count))
             let number = branch.child(child)
-            guard let page = bucket.transaction.space.page(branch.reference(child)) else {
+            let reference = branch.reference(child)
+            guard let page = bucket.transaction.wholePage(reference, requested: requestedPages)
+            else {
                 return fail(number)
             }
             guard descend(from: page, number: number) else { return false }
@@ -167,10 +170,11 @@ package struct Cursor: Sendable {
         leavesUntilReadAhead = 1
         let space = bucket.transaction.space
         guard let step = steps.last, let branch = space.unverifiedPage(step.page) else { return }
-        let length = min(leafExtent / space.pageSize, Cursor.readAheadLeafPages)
+        // A branch does not record the sizes of its leaves, so allow for somewhat larger ones.
+        requestedPages = min(leafExtent / space.pageSize * 3 / 2, Cursor.readAheadLeafPages)
         let next = (0..<branch.count).dropFirst(step.index + 1).prefix(
-            Cursor.readAheadPages / length)
-        bucket.transaction.prefetch(next.lazy.map { branch.child($0) }, length: length)
+            Cursor.readAheadPages / requestedPages)
+        bucket.transaction.prefetch(next.lazy.map { branch.child($0) }, length: requestedPages)
         leavesUntilReadAhead = max(1, next.count)
     }
 

@@ -179,6 +179,18 @@ package final class ReadTransaction: Sendable {
         mapping.prefetch(at: run.lowerBound, count: run.count)
     }
 
+    /// Returns a verified page like `PageSpace.page`, but first requests all its overflow pages
+    /// from the disk at once. The checksum would otherwise wait for them one by one.
+    ///
+    /// - Parameter requested: the number of its pages that need no further request.
+    func wholePage(_ reference: PageReference, requested: Int = 1) -> Page? {
+        guard let page = space.unverifiedPage(reference.number) else { return nil }
+        if page.extent > requested * meta.pageSize {
+            mapping.prefetch(at: Int(reference.number) * meta.pageSize, count: page.extent)
+        }
+        return space.matches(page, reference) ? page : nil
+    }
+
     /// Reads a part of the file into the system's page cache, and waits for the disk.
     package func preload(_ bytes: Range<Int>) {
         mapping.prefetch(at: bytes.lowerBound, count: bytes.count)

@@ -6,14 +6,17 @@ import RuntimeCore
 final class Workspace {
     let space: PageSpace
     let arena = Arena()
+    /// The transaction retains this state, and releases it when it ends.
+    fileprivate unowned let base: ReadTransaction
     private let path: String
     /// The error for the first corrupted page. Once it is set, the transaction cannot be committed.
     private(set) var failure: BoltError?
     /// The pages that nodes refer to.
     private var parsed: [PageReference] = []
 
-    init(space: PageSpace, path: String) {
-        self.space = space
+    init(base: ReadTransaction, path: String) {
+        space = base.space
+        self.base = base
         self.path = path
     }
 
@@ -23,7 +26,7 @@ final class Workspace {
 
     /// Parses a page of the file. If it is corrupted, fails the transaction and returns `nil`.
     func node(_ reference: PageReference) -> Node? {
-        guard let page = space.page(reference), !page.isOversized(pageSize: space.pageSize),
+        guard let page = base.wholePage(reference), !page.isOversized(pageSize: space.pageSize),
             let node = Node(page, number: reference.number, pageSize: space.pageSize)
         else {
             fail(reference.number, Format.invalidPage)
@@ -93,7 +96,7 @@ final class Tree {
                 node = child.node
                 reference = child.page
             } else {
-                guard let page = workspace.space.page(reference) else { break }
+                guard let page = workspace.base.wholePage(reference) else { break }
                 if page.isLeaf {
                     guard let place = page.lowerBound(key) else { break }
                     if !place.isExact { return nil }

@@ -43,7 +43,7 @@ package final class WriteTransaction {
         let base = database.current
         self.base = base
         meta = base.meta
-        workspace = Workspace(space: base.space, path: database.path)
+        workspace = Workspace(base: base, path: database.path)
         directory = Tree(workspace, rootPage: meta.root, sequence: meta.sequence)
     }
 

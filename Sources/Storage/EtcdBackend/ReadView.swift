@@ -57,6 +57,12 @@ package final class ReadView: Sendable {
         Lookup(bucket: bucket.number, buffer: buffer, committed: buckets[bucket.number])
     }
 
+    /// Starts to read the committed values of `keys` from the disk, all at the same time. Returns
+    /// the number of pages that hold them, which a commit that deletes them has to read.
+    package func prefetch(_ bucket: Bucket, keys: [Bytes]) -> Int {
+        buckets[bucket.number]?.prefetchLeaves(of: keys) ?? 0
+    }
+
     /// The object that keeps the committed pages valid. It does not retain the pending writes.
     package var pages: any AnyObject & Sendable { snapshot }
 

@@ -33,6 +33,7 @@ import Testing
         for name in reader.bucketNames + Changes.buckets {
             guard let bucket = reader.bucket(name) else { continue }
             for _ in 0..<20 { _ = bucket.get(changes.key()) }
+            _ = bucket.prefetchLeaves(of: (0..<16).map { _ in changes.key() })
             var cursor = bucket.makeCursor()
             var isThere = cursor.first()
             while isThere {

@@ -72,7 +72,8 @@ extension MVCCStore {
         /// The record of the saved index; `nil` if there is none, so that the next startup has to
         /// read all records.
         var saved: SavedIndex?
-        /// The number of changes that the next startup would have to apply to the saved index.
+        /// The number of changes that the next startup would have to apply to the saved index. Each
+        /// whole page of a large record counts as a further change, because it must be read.
         var changes = 0
         /// The number of database records that list revisions removed since the save.
         var removedRecords = 0

@@ -4,6 +4,12 @@ import EtcdBackend
 import RuntimeCore
 
 extension MVCCStore {
+    /// The pages that a step may read for each record of its limit.
+    private static let leafPagesPerRecord = 2
+    /// The further pages that a step may read for each page that clients have written. A leaf holds
+    /// up to four large records, and all are read to delete one.
+    private static let leafPagesPerWrittenPage = 4
+
     /// A compaction in progress.
     struct Compaction {
         let revision: Int64
@@ -13,6 +19,8 @@ extension MVCCStore {
         /// compaction that resumes an interrupted one has no job, because some of the records to
         /// hash have already been deleted.
         var hash: CompactionHashJob?
+        /// The pages of the large records that clients have written since the last step.
+        var writtenPages = 0
 
         enum Phase {
             /// The compaction removes revisions from the index, and collects them in `records`. The
@@ -86,7 +94,7 @@ extension MVCCStore {
         case .index(let position):
             compactIndex(&current, from: position, limit: limit)
         case .records:
-            let keys = current.records.take(limit)
+            let keys = takeRecords(of: &current, limit: limit)
             noteRemoved(keys)
             compactedRecords += keys.count
             for key in keys { backend.delete(StoreBuckets.key, key: key.bytes) }
@@ -96,8 +104,27 @@ extension MVCCStore {
                 return true
             }
         }
+        current.writtenPages = 0
         compaction = current
         return false
+    }
+
+    /// Returns the records for one step, and starts to read their leaves from the disk.
+    ///
+    /// Writes wait while the next commit reads and copies these leaves. So a step takes fewer than
+    /// `limit` records if they are large: with the default limit, about 8 MB of leaves. It takes
+    /// more while clients write large records, so that the compaction keeps up with them.
+    private func takeRecords(of current: inout Compaction, limit: Int) -> [RevisionKey] {
+        let view = backend.views.view()
+        var keys: [RevisionKey] = []
+        var pages = -Self.leafPagesPerWrittenPage * current.writtenPages
+        while current.records.count > 0, keys.count < limit, pages / Self.leafPagesPerRecord < limit
+        {
+            let next = current.records.take(min(RevisionView.prefetchedRecords, limit - keys.count))
+            pages += view.prefetch(StoreBuckets.key, keys: next.map(\.bytes))
+            keys += next
+        }
+        return keys
     }
 
     /// Processes one leaf of the index after the other, releasing the lock in between, until

@@ -26,6 +26,8 @@ final class StoreContent {
     private(set) var removed = (records: 0, revisions: 0)
     /// The number of records that were read.
     private(set) var records = 0
+    /// The whole pages that those records fill.
+    private(set) var pages = 0
     private var index: TreeIndex? = TreeIndex()
     private var problem: MVCCError?
 
@@ -132,6 +134,7 @@ final class StoreContent {
                 state.lease = fields.lease
             }
             records += 1
+            pages += MVCCStore.wholePages(in: record.count)
             let name = UnsafeRawBufferPointer(rebasing: record[fields.key])
             if let saved, key.revision.main <= saved.last,
                 let known = index.state(of: name), known.revision >= key.revision

@@ -59,13 +59,18 @@ extension MVCCStore {
             budget: ResponseBudget(bytesMax: maxResponseBytes))
     }
 
+    /// Returns how many pages of the usual size a record fills, which is 0 for a small record.
+    static func wholePages(in recordBytes: Int) -> Int { recordBytes / 4_096 }
+
     /// Makes the changes of a request visible to readers.
     ///
     /// - Throws: `responseTooLarge` if the response exceeds its limit. The changes are visible even
     ///   then.
     func finish(_ write: inout StoreWrite) throws(MVCCError) {
         if !write.events.isEmpty {
-            saving?.changes += write.events.count
+            let pages = write.events.reduce(0) { $0 + Self.wholePages(in: $1.record.count) }
+            saving?.changes += write.events.count + pages
+            compaction?.writtenPages += pages
             events = write.events
             reader.publish(write.main)
         }
@@ -154,7 +159,7 @@ struct StoreWrite {
     }
 
     private func record(_ revision: Revision) throws(MVCCError) -> Bytes {
-        guard let record = backend.views.view().record(of: revision) else {
+        guard let record = viewWithChanges.record(of: revision) else {
             throw reader.missing(revision, at: self.revision)
         }
         return record
@@ -195,8 +200,10 @@ struct StoreWrite {
         if let previous {
             // Reads all records before the first deletion, because an unreadable one must not leave
             // the request half executed.
-            for target in found {
-                try record(target.revision).withUnsafeBytes { previous($0) }
+            for start in stride(from: 0, to: found.count, by: RevisionView.prefetchedRecords) {
+                let part = found[start...].prefix(RevisionView.prefetchedRecords).map(\.revision)
+                viewWithChanges.prefetch(part)
+                for revision in part { try record(revision).withUnsafeBytes { previous($0) } }
             }
         }
         // Delete in chunks and not key by key: each time that the lock of the index is taken, it

@@ -102,7 +102,7 @@ package final class MVCCStore {
         guard saving != nil else { return }
         if content.saved == nil { discardSavedIndex() }
         saving?.saved = content.saved
-        saving?.changes = content.records + content.removed.revisions
+        saving?.changes = content.records + content.pages + content.removed.revisions
         saving?.removedRecords = content.removed.records
         saving?.removedRevisions = content.removed.revisions
     }

@@ -115,8 +115,15 @@ extension RevisionView {
         defer { withExtendedLifetime(view) {} }
         var lookup = view.lookup(in: StoreBuckets.key)
         var rest = revisions[...]
+        func takeRevision() -> Revision? {
+            guard !rest.isEmpty else { return nil }
+            if (revisions.count - rest.count).isMultiple(of: Self.prefetchedRecords) {
+                prefetch(rest.prefix(Self.prefetchedRecords))
+            }
+            return rest.popFirst()
+        }
         let copiedMax = Limits.shortResponseBytesMax
-        while output.keysOnly || list.encodedBytes <= copiedMax, let revision = rest.popFirst() {
+        while output.keysOnly || list.encodedBytes <= copiedMax, let revision = takeRevision() {
             let isValid = try find(revision, at: main, &lookup).withUnsafeBytes { record in
                 if output.keysOnly { return output.appendKey(of: record, to: &list) }
                 if list.isEmpty {
@@ -136,7 +143,7 @@ extension RevisionView {
         // The remaining records are not copied. They stay in the database until they are sent, and
         // so take little memory.
         var records = StoredRecords(owner: view.pages)
-        for revision in rest {
+        while let revision = takeRevision() {
             switch try find(revision, at: main, &lookup) {
             case .committed(let record): records.append(inPlace: record)
             case .pending(let record): records.append(record)

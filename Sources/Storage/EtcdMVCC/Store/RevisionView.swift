@@ -46,6 +46,9 @@ struct RevisionView {
     /// The maximum number of keys that are collected, counted one by one, or deleted while the
     /// index is locked. The lock is then released, so that waiting threads get it.
     static let chunk = 1_024
+    /// The number of records that are requested from the disk together. It is small because an
+    /// fsync of the WAL may have to wait for these reads.
+    static let prefetchedRecords = 16
 
     /// Returns the revision to read for the revision in a request; 0 means the current one.
     func resolve(_ requested: Int64) throws(MVCCError) -> Int64 {
@@ -168,6 +171,12 @@ struct RevisionView {
 
     // MARK: records
 
+    /// Requests records from the disk at the same time, unless the database is in memory.
+    func prefetch(_ records: some Sequence<Revision>) {
+        guard reader.views.mayBeCold else { return }
+        _ = view.prefetch(StoreBuckets.key, keys: records.map { RevisionKey($0).bytes })
+    }
+
     /// Finds the record of a revision that the index has returned for a read at `main`. The record
     /// is valid while `view` exists.
     func find(_ record: Revision, at main: Int64, _ lookup: inout ReadView.Lookup)
@@ -179,11 +188,24 @@ struct RevisionView {
         return place
     }
 
+    /// Returns a copy of the record of a revision.
+    func record(of revision: Revision) -> Bytes? {
+        defer { withExtendedLifetime(view) {} }
+        prefetch(CollectionOfOne(revision))
+        var records = view.lookup(in: StoreBuckets.key)
+        switch RevisionKey(revision).withUnsafeBytes({ records.find($0) }) {
+        case .committed(let record): return Bytes(Array(record))
+        case .pending(let record): return record
+        case nil: return nil
+        }
+    }
+
     func withFields<Result>(
         _ record: Revision, at main: Int64,
         _ body: (UnsafeRawBufferPointer, KeyValueFields) -> Result
     ) throws(MVCCError) -> Result {
         defer { withExtendedLifetime(view) {} }
+        prefetch(CollectionOfOne(record))
         var lookup = view.lookup(in: StoreBuckets.key)
         let result = try find(record, at: main, &lookup).withUnsafeBytes { bytes in
             KeyValueFields(bytes).map { body(bytes, $0) }
@@ -215,19 +237,6 @@ extension ReadView.Place {
         switch self {
         case .committed(let record): body(record)
         case .pending(let record): record.withUnsafeBytes(body)
-        }
-    }
-}
-
-extension ReadView {
-    /// Returns a copy of the record of a revision.
-    func record(of revision: Revision) -> Bytes? {
-        defer { withExtendedLifetime(self) {} }
-        var records = lookup(in: StoreBuckets.key)
-        switch RevisionKey(revision).withUnsafeBytes({ records.find($0) }) {
-        case .committed(let record): return Bytes(Array(record))
-        case .pending(let record): return record
-        case nil: return nil
         }
     }
 }

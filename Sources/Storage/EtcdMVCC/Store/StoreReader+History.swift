@@ -53,7 +53,7 @@ extension StoreReader: WatchHistory {
         guard main >= 1, main <= revisionView.revision,
             let previous = try? revisionView.candidate(of: key, at: main)
         else { return nil }
-        let record = revisionView.view.record(of: previous.revision)
+        let record = revisionView.record(of: previous.revision)
         if record == nil { noteCorruption() }
         return record
     }
