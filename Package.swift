@@ -573,9 +573,8 @@ folder(
         tests(
             "EtcdProcessSupportTests",
             [
-                "EtcdHTTPServer", "EtcdLogging", "EtcdProcessSupport", "RuntimeCore",
-                "RuntimePosix",
-                "Systemd", logging,
+                "EtcdHTTPServer", "EtcdLogging", "EtcdNet", "EtcdProcessSupport", "RuntimeCore",
+                "RuntimePosix", "Systemd", logging,
             ]),
         tests(
             "EtcdAdmissionIOTests",

@@ -91,6 +91,12 @@ class Fleet:
         return max(0, max(terms) - first_term - self.stopped_leaders) if terms else None
 
 
+def terminate(member):
+    code = member.terminate(STEP_SECONDS)
+    # etcd ends with the signal that it got.
+    assert code == 0 or harness.is_go(member.binary), member.log_tail()
+
+
 def measure(binary, clients):
     """Returns the figures of one run: those that grow with the number of clients, and the others. A step
     that exceeds its limit ends the run, and the missing figures are None."""
@@ -107,9 +113,11 @@ def measure(binary, clients):
         notified = [fleet.seconds_to_notify() for _ in range(CHANGES)]
         full = memory()
         killed = fleet.restart(0, harness.Member.kill)
-        rolling = [fleet.restart(n, lambda member: member.terminate(STEP_SECONDS)) for n in (1, 2, 0)]
+        rolling = [fleet.restart(n, terminate) for n in (1, 2, 0)]
         if all(rolling):
             fleet.wait_for("renewed", STEP_SECONDS)
+            for member in cluster.members:
+                assert member.alive(), member.log_tail()
         return {
             "memory of the largest member, MiB": max(full) / 1024 if has_started else None,
             "  its peak in the storms, MiB": max(peak.mebibytes for peak in peaks) if has_started else None,

@@ -2,6 +2,7 @@
 
 package import EtcdConfig
 import EtcdHTTPServer
+import RuntimePosix
 
 extension ListenerSettings {
     /// Creates the settings for a listener that accepts requests from the web pages that `--cors`
@@ -16,6 +17,7 @@ extension ListenerSettings {
     package init(clientsOf config: ServerConfig, maxConnections: Int) {
         self.init(config, maxConnections: maxConnections)
         readBytesMax = 32 << 10
+        memoryBytes = AvailableMemory.bytes()
         http2.concurrentStreams = min(http2.concurrentStreams, config.maxConcurrentStreams)
         http2.clientPingMilliseconds = config.keepAliveMinMilliseconds
         // If `--listen-client-http-urls` is set, the other client URLs serve only gRPC, so gRPC's

@@ -4,7 +4,6 @@ package import EtcdNet
 import Glibc
 package import NIOCore
 import NIOPosix
-import RuntimePosix
 
 /// A listening socket that accepts and serves connections. Usable from any thread.
 package final class Listener: Sendable {
@@ -171,7 +170,7 @@ private struct ConnectionTable: Sendable {
         self.settings = settings
         shared = SharedListenerLimits(
             loopCount: settings.usesFirstLoop ? 1 : loops.all.count,
-            handshakesMax: TLSHandshakeQueue.countMax(memoryBytes: AvailableMemory.bytes()))
+            handshakesMax: TLSHandshakeQueue.countMax(memoryBytes: settings.memoryBytes))
         entries = loops.all.map {
             ($0, NIOLoopBoundBox.makeEmptyBox(valueType: ListenerLoop.self, eventLoop: $0))
         }

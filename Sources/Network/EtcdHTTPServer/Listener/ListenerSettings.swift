@@ -12,6 +12,8 @@ package struct ListenerSettings: Sendable {
     package var maxConnections: Int
     /// Room for connections beyond `maxConnections`, which other listeners use, too.
     package var sharedConnections: SharedConnections?
+    /// The memory with which the limit of unfinished TLS handshakes grows; 0 for the lowest limit.
+    package var memoryBytes = 0
     /// Timeout for the rest of a request head after its first bytes.
     package var headerTimeout: TimeAmount
     package var http2 = HTTP2Settings()

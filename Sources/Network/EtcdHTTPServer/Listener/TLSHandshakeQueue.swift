@@ -13,6 +13,10 @@ final class TLSHandshakeQueue {
     /// A listener may have so many handshakes even if memory or descriptors are scarce.
     static let guaranteedCount = 2_048
 
+    /// The most handshakes that one call of `evict` ends. Closing thousands of connections at once
+    /// would delay heartbeats, and each new connection causes another call.
+    private static let evictionsMax = 16
+
     /// Returns the number of handshakes, of about 50 KiB each, that take a tenth of the memory.
     ///
     /// The limit must be generous. When more clients reconnect at once, each handshake is closed
@@ -51,9 +55,10 @@ final class TLSHandshakeQueue {
     func evict(beyond count: Int) {
         let latest = shared.begunHandshakes.load(ordering: .relaxed)
         removeEnded()
-        while shared.openHandshakes.load(ordering: .relaxed) > count,
-            let oldest = handshakes.first, latest - oldest.number >= count
-        {
+        for _ in 0..<Self.evictionsMax {
+            guard shared.openHandshakes.load(ordering: .relaxed) > count,
+                let oldest = handshakes.first, latest - oldest.number >= count
+            else { return }
             oldest.handshake.evict()
             removeEnded()
         }

@@ -318,10 +318,12 @@ struct TLSHandshakeTests {
         eventLoop.advanceTime(by: .seconds(1))
         #expect(channels.prefix(3).allSatisfy { !$0.isActive })
         #expect(channels.dropFirst(3).allSatisfy { $0.isActive })
-        // A listener without room for connections keeps fewer.
-        loop.handshakes.evict(beyond: 5)
-        eventLoop.advanceTime(by: .seconds(1))
-        #expect(channels.indices.filter { channels[$0].isActive } == Array(30..<35))
+        // A listener without room for connections keeps fewer, and closes a few at a time.
+        for first in [19, 30] {
+            loop.handshakes.evict(beyond: 5)
+            eventLoop.advanceTime(by: .seconds(1))
+            #expect(channels.indices.filter { channels[$0].isActive } == Array(first..<35))
+        }
         loop.drain()
         eventLoop.advanceTime(by: .seconds(1))
         #expect(channels.allSatisfy { !$0.isActive })
@@ -333,19 +335,25 @@ struct TLSHandshakeTests {
         #expect(TLSHandshakeQueue.countMax(memoryBytes: 8 << 30) == 16_384)
     }
 
-    @Test("must make room when the listener is full")
-    func fullListener() throws {
-        var calls = 0
-        let limiter = ConnectionLimiter(maxConnections: 2, shared: nil, balancer: nil) {
-            calls += 1
-        }
-        let listener = EmbeddedChannel(handler: limiter)
-        let accepted = (0..<2).map { _ in EmbeddedChannel(loop: listener.embeddedEventLoop) }
-        for (number, channel) in accepted.enumerated() {
-            try listener.writeInbound(channel as any Channel)
-            #expect(calls == number)
-        }
-        for channel in accepted + [listener] { _ = try channel.finish() }
+    @Test("must make room when the listener has used its own and the shared room")
+    func fullListener() async throws {
+        let loops = EventLoops(count: 1)
+        let shared = SharedConnections(count: 1, loops: loops)
+        let counts = try await loops.all[0].submit {
+            var calls = 0
+            let limiter = ConnectionLimiter(maxConnections: 2, shared: shared, balancer: nil) {
+                calls += 1
+            }
+            let listener = EmbeddedChannel(handler: limiter)
+            let accepted = (0..<3).map { _ in EmbeddedChannel(loop: listener.embeddedEventLoop) }
+            defer { for channel in accepted + [listener] { _ = try? channel.finish() } }
+            return try accepted.map { channel in
+                try listener.writeInbound(channel as any Channel)
+                return calls
+            }
+        }.get()
+        #expect(counts == [0, 0, 1])
+        try await loops.shutdown()
     }
 
     @Test("have one limit for all event loops, and a flood of one loop spares young ones")
