@@ -25,12 +25,12 @@ package struct ConnectionShares {
 extension ListenerSettings {
     /// The connections that are reserved for each listener, so that a flood of a public address
     /// does not lock out the clients of a local one.
-    private static let reservedConnections = 256
+    private var reservedConnections: Int { max(256, maxConnections / 16) }
 
     /// Returns the settings for `count` listeners that share the connection limit.
     func shared(by count: Int, loops: EventLoops) -> ListenerSettings {
         var own = self
-        own.maxConnections = max(1, min(Self.reservedConnections, maxConnections / max(1, count)))
+        own.maxConnections = max(1, min(reservedConnections, maxConnections / max(1, count)))
         own.sharedConnections = SharedConnections(
             count: max(0, maxConnections - count * own.maxConnections), loops: loops)
         return own

@@ -28,7 +28,10 @@ struct ConnectionSharesTests {
 
     @Test(
         "listeners of one kind have a reserve each, and share the rest",
-        arguments: [(10_000, 2, 256, 9_488), (100, 1, 100, 0), (100, 3, 33, 1), (1, 2, 1, 0)])
+        arguments: [
+            (10_000, 2, 625, 8_750), (2_000, 2, 256, 1_488), (100, 1, 100, 0), (100, 3, 33, 1),
+            (1, 2, 1, 0),
+        ])
     func split(limit: Int, listeners: Int, reserved: Int, shared: Int) async throws {
         let loops = EventLoops(count: 1)
         let settings = ListenerSettings(maxConnections: limit).shared(by: listeners, loops: loops)
