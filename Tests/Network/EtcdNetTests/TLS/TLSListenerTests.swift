@@ -372,9 +372,11 @@ struct TLSHandshakeTests {
         channels.append(try connect(loops[1], eventLoop))
         eventLoop.advanceTime(by: .seconds(1))
         #expect(channels.indices.filter { !channels[$0].isActive } == [32])
-        channels.append(try connect(loops[0], eventLoop))
-        eventLoop.advanceTime(by: .seconds(1))
-        #expect(channels.indices.filter { !channels[$0].isActive } == Array(0...32))
+        for closed in [Array(0..<16) + [32], Array(0...32)] {
+            channels.append(try connect(loops[0], eventLoop))
+            eventLoop.advanceTime(by: .seconds(1))
+            #expect(channels.indices.filter { !channels[$0].isActive } == closed)
+        }
         for loop in loops { loop.drain() }
         eventLoop.advanceTime(by: .seconds(1))
         #expect(shared.openHandshakes.load(ordering: .relaxed) == 0)
