@@ -32,6 +32,6 @@ package final class ProxyCounters: Sendable {
         text.gauge(
             "etcd_grpc_proxy_watchers_coalescing_total",
             "Total number of current watchers coalescing",
-            Double(coalescedWatches.load(ordering: .relaxed)))
+            Double(coalescedWatches.load(ordering: .sequentiallyConsistent)))
     }
 }

@@ -187,13 +187,13 @@ package final class ProxyHandler: HTTPHandler {
 
     /// Returns false if there are too many exchanges. Otherwise `exchangeEnded` must follow.
     func exchangeBegins() -> Bool {
-        let count = exchanges.wrappingAdd(1, ordering: .relaxed).newValue
+        let count = exchanges.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
         if count <= settings.exchangesMax { return true }
         exchangeEnded()
         return false
     }
 
-    func exchangeEnded() { exchanges.wrappingSubtract(1, ordering: .relaxed) }
+    func exchangeEnded() { exchanges.wrappingSubtract(1, ordering: .sequentiallyConsistent) }
 
     /// Logs a failure that may affect every request, at most once per second.
     func noteFailure(_ message: Logger.Message, _ metadata: Logger.Metadata = [:]) {

@@ -42,15 +42,15 @@ package final class ClientMemory: Sendable {
     package func add(_ bytes: Int, _ kind: Kind) {
         let (before, after) =
             switch kind {
-            case .requests: requests.add(bytes, ordering: .relaxed)
-            case .events: events.add(bytes, ordering: .relaxed)
+            case .requests: requests.add(bytes, ordering: .sequentiallyConsistent)
+            case .events: events.add(bytes, ordering: .sequentiallyConsistent)
             }
         if kind == .requests, before > kind.bytesMax, after <= kind.bytesMax {
             onRoomForRequests.withLock { $0.take() }?()
         }
         guard bytes > 0, after >= ClientMemoryMonitor.recordedBytes, let monitor else { return }
         let hasExceeded = monitor.note(kind, before: before, after: after)
-        if hasExceeded, !isReported.exchange(true, ordering: .relaxed) {
+        if hasExceeded, !isReported.exchange(true, ordering: .sequentiallyConsistent) {
             monitor.report(client, kind)
         }
     }
@@ -61,9 +61,9 @@ package final class ClientMemory: Sendable {
     /// - Returns: false, without counting it, if the request does not fit.
     @discardableResult
     package func addWaiting(_ bytes: Int) -> Bool {
-        let total = waitingRequests.add(bytes, ordering: .relaxed).newValue
+        let total = waitingRequests.add(bytes, ordering: .sequentiallyConsistent).newValue
         if bytes <= 0 || total <= Kind.requests.bytesMax { return true }
-        waitingRequests.subtract(bytes, ordering: .relaxed)
+        waitingRequests.subtract(bytes, ordering: .sequentiallyConsistent)
         return false
     }
 
@@ -81,8 +81,8 @@ package final class ClientMemory: Sendable {
     package func isExceeded(_ kind: Kind) -> Bool {
         let bytes =
             switch kind {
-            case .requests: requests.load(ordering: .relaxed)
-            case .events: events.load(ordering: .relaxed)
+            case .requests: requests.load(ordering: .sequentiallyConsistent)
+            case .events: events.load(ordering: .sequentiallyConsistent)
             }
         return bytes > kind.bytesMax
     }

@@ -5,8 +5,10 @@ import Synchronization
 package final class Counter: Sendable {
     private let value = Atomic<UInt64>(0)
     package init() {}
-    package func add(_ amount: UInt64 = 1) { value.wrappingAdd(amount, ordering: .relaxed) }
-    package var total: UInt64 { value.load(ordering: .relaxed) }
+    package func add(_ amount: UInt64 = 1) {
+        value.wrappingAdd(amount, ordering: .sequentiallyConsistent)
+    }
+    package var total: UInt64 { value.load(ordering: .sequentiallyConsistent) }
 }
 
 /// A histogram with fixed bounds. It has no lock, because all event loops update the same one.
@@ -31,10 +33,10 @@ package final class Histogram: Sendable {
     package func observe(_ value: Double) {
         buckets[bounds.firstIndex { value <= $0 } ?? bounds.count].add()
         var isAdded = false
-        var old = sum.load(ordering: .relaxed)
+        var old = sum.load(ordering: .sequentiallyConsistent)
         while !isAdded {
             (isAdded, old) = sum.weakCompareExchange(
-                expected: old, desired: old + value, ordering: .relaxed)
+                expected: old, desired: old + value, ordering: .sequentiallyConsistent)
         }
     }
 
@@ -52,6 +54,6 @@ package final class Histogram: Sendable {
             running += bucket.total
             return running
         }
-        return (Array(cumulative.dropLast()), sum.load(ordering: .relaxed), running)
+        return (Array(cumulative.dropLast()), sum.load(ordering: .sequentiallyConsistent), running)
     }
 }

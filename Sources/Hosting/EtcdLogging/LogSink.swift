@@ -54,12 +54,14 @@ package final class LogSink: Sendable {
     }
 
     var level: Logger.Level {
-        get { Logger.Level.allCases[levelValue.load(ordering: .relaxed)] }
-        set { levelValue.store(LogSink.rank(newValue), ordering: .relaxed) }
+        get { Logger.Level.allCases[levelValue.load(ordering: .sequentiallyConsistent)] }
+        set { levelValue.store(LogSink.rank(newValue), ordering: .sequentiallyConsistent) }
     }
 
     /// Whether debug messages are logged.
-    package var isDebugging: Bool { levelValue.load(ordering: .relaxed) <= LogSink.debugRank }
+    package var isDebugging: Bool {
+        levelValue.load(ordering: .sequentiallyConsistent) <= LogSink.debugRank
+    }
 
     /// Sets the level by its name, in upper or lower case. Returns false if the name is unknown.
     package func setLevel(_ word: String) -> Bool {

@@ -51,7 +51,7 @@ package final class QueuedLog: LogDestination {
     }
 
     /// The lines that all queues have dropped since the start of the process.
-    package static var droppedTotal: UInt64 { droppedLines.load(ordering: .relaxed) }
+    package static var droppedTotal: UInt64 { droppedLines.load(ordering: .sequentiallyConsistent) }
 
     /// Waits for a limited time until all queues are empty. `exit` calls it; `_exit` does not.
     package static func flush() { _ = unwritten.wait(timeout: .now() + flushTimeout) }
@@ -72,7 +72,7 @@ package final class QueuedLog: LogDestination {
         let waits: Bool? = state.withLock { state in
             guard state.bytes == 0 || state.bytes + line.count <= Self.bytesMax else {
                 state.dropped += 1
-                Self.droppedLines.add(1, ordering: .relaxed)
+                Self.droppedLines.add(1, ordering: .sequentiallyConsistent)
                 return nil
             }
             state.bytes += line.count

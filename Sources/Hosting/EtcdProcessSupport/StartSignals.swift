@@ -24,7 +24,7 @@ package enum StartSignals {
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { return }
         for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
-        pipeEnd.store(ends[1], ordering: .releasing)
+        pipeEnd.store(ends[1], ordering: .sequentiallyConsistent)
         let reader = ends[0]
         watcher.submit {
             var number: UInt8 = 0
@@ -35,7 +35,7 @@ package enum StartSignals {
             signal(number) { number in
                 let before = errno
                 var byte = UInt8(truncatingIfNeeded: number)
-                _ = write(StartSignals.pipeEnd.load(ordering: .acquiring), &byte, 1)
+                _ = write(StartSignals.pipeEnd.load(ordering: .sequentiallyConsistent), &byte, 1)
                 errno = before
             }
         }

@@ -30,17 +30,17 @@ package final class MemberDirectory: Sendable {
     package func member(_ id: MemberID) -> Member? { cluster.withLock { $0.member(id) } }
     package var local: Member? { member(localID) }
     /// Whether this member is a learner. False if it is not part of the cluster.
-    package var isLocalLearner: Bool { localLearns.load(ordering: .acquiring) }
+    package var isLocalLearner: Bool { localLearns.load(ordering: .sequentiallyConsistent) }
     package func isRemoved(_ id: MemberID) -> Bool { cluster.withLock { $0.isRemoved(id) } }
     /// The cluster version, such as `3.5.0`; `nil` until it is decided.
     package var clusterVersion: String? { cluster.withLock { $0.version } }
     /// The cluster version for comparisons. Takes no lock.
     package var clusterRelease: SemanticVersion? {
-        Self.release(version.load(ordering: .acquiring))
+        Self.release(version.load(ordering: .sequentiallyConsistent))
     }
     /// The highest cluster version since this member's startup.
     package var highestRelease: SemanticVersion? {
-        Self.release(highestVersion.load(ordering: .acquiring))
+        Self.release(highestVersion.load(ordering: .sequentiallyConsistent))
     }
     package var snapshot: Cluster { cluster.withLock { $0 } }
 
@@ -48,10 +48,11 @@ package final class MemberDirectory: Sendable {
     package func update<Result>(_ body: (inout Cluster) -> sending Result) -> sending Result {
         cluster.withLock { cluster in
             let result = body(&cluster)
-            localLearns.store(Self.isLearner(localID, in: cluster), ordering: .releasing)
+            localLearns.store(
+                Self.isLearner(localID, in: cluster), ordering: .sequentiallyConsistent)
             let number = Self.versionNumber(of: cluster)
-            highestVersion.max(number, ordering: .releasing)
-            version.store(number, ordering: .releasing)
+            highestVersion.max(number, ordering: .sequentiallyConsistent)
+            version.store(number, ordering: .sequentiallyConsistent)
             return result
         }
     }

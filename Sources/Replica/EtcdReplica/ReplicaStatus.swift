@@ -54,51 +54,54 @@ package final class ReplicaStatus: Sendable {
     package init() {}
 
     /// The ID of the current leader; `.none` if no leader is known.
-    package var leader: MemberID { MemberID(leaderValue.load(ordering: .acquiring)) }
-    package var term: Term { Term(termValue.load(ordering: .acquiring)) }
-    package var committed: LogIndex { LogIndex(committedValue.load(ordering: .acquiring)) }
-    package var applied: LogIndex { LogIndex(appliedValue.load(ordering: .acquiring)) }
-    package var leaderChanges: UInt64 { leaderChangesValue.load(ordering: .relaxed) }
-    package var isStopping: Bool { stoppingValue.load(ordering: .acquiring) }
+    package var leader: MemberID { MemberID(leaderValue.load(ordering: .sequentiallyConsistent)) }
+    package var term: Term { Term(termValue.load(ordering: .sequentiallyConsistent)) }
+    package var committed: LogIndex {
+        LogIndex(committedValue.load(ordering: .sequentiallyConsistent))
+    }
+    package var applied: LogIndex { LogIndex(appliedValue.load(ordering: .sequentiallyConsistent)) }
+    package var leaderChanges: UInt64 { leaderChangesValue.load(ordering: .sequentiallyConsistent) }
+    package var isStopping: Bool { stoppingValue.load(ordering: .sequentiallyConsistent) }
 
     /// Whether the disk of the WAL or of the database is full. Writes are rejected until it has
     /// space again.
     package var isStorageFull: Bool {
-        storageFullValue.load(ordering: .acquiring) || isDatabaseFull
+        storageFullValue.load(ordering: .sequentiallyConsistent) || isDatabaseFull
     }
     /// Whether the disk of the database is full. Pending writes then accumulate in memory.
-    var isDatabaseFull: Bool { databaseFullValue.load(ordering: .acquiring) }
+    var isDatabaseFull: Bool { databaseFullValue.load(ordering: .sequentiallyConsistent) }
     /// Whether this member is the leader and the only member. No other member can then have
     /// accepted a write, so reads are linearizable without a ReadIndex round. The value becomes
     /// false before a vote or a membership change that would end this state can have an effect.
-    package var leadsUndisputed: Bool { undisputedValue.load(ordering: .acquiring) }
+    package var leadsUndisputed: Bool { undisputedValue.load(ordering: .sequentiallyConsistent) }
     /// Returns whether this member considers itself the leader, has recently heard from a quorum,
     /// and has not been suspended since (`LeaderTickMonitor`).
     ///
     /// This is enough to serve lease requests, but not linearizable reads. If the result is false
     /// although `raftState` is `.leader`, a ReadIndex round shows whether this member still leads.
     package func leads(at now: Instant) -> Bool {
-        raftState == .leader && now.nanoseconds < leadsUntilValue.load(ordering: .acquiring)
+        raftState == .leader
+            && now.nanoseconds < leadsUntilValue.load(ordering: .sequentiallyConsistent)
     }
     /// The last time at which all three roles were known to make progress; `nil` before the first
     /// tick. Normally it is the last tick of the consensus role. If work is waiting for the WAL
     /// role or the apply role, it is the time when that wait began.
     package var lastProgressAt: Instant? {
-        let value = lastProgressValue.load(ordering: .relaxed)
+        let value = lastProgressValue.load(ordering: .sequentiallyConsistent)
         return value == 0 ? nil : Instant(nanoseconds: value)
     }
 
     /// For how long the WAL role or the apply role had kept work waiting at the last tick. A pause
     /// of the whole process does not count.
-    package var waitedMilliseconds: UInt64 { waitedValue.load(ordering: .relaxed) }
+    package var waitedMilliseconds: UInt64 { waitedValue.load(ordering: .sequentiallyConsistent) }
     /// Whether a snapshot of the leader was waiting or being restored at the last tick.
-    package var restoresSnapshot: Bool { restoresValue.load(ordering: .relaxed) }
+    package var restoresSnapshot: Bool { restoresValue.load(ordering: .sequentiallyConsistent) }
 
     /// Returns the faults of this member.
     ///
     /// - Parameter stallMilliseconds: for how long a role may keep work waiting.
     package func health(at now: Instant, stallMilliseconds: UInt64) -> MemberHealth {
-        var health = MemberHealth(rawValue: healthValue.load(ordering: .relaxed))
+        var health = MemberHealth(rawValue: healthValue.load(ordering: .sequentiallyConsistent))
         if isStorageFull { health.insert(.full) }
         if corruption != nil { health.insert(.corrupted) }
         if abstains { health.insert(.behind) }
@@ -111,16 +114,18 @@ package final class ReplicaStatus: Sendable {
 
     /// Whether this member has applied nothing for a whole request timeout, although the leader is
     /// another member and is healthy. Clients should then move to another member.
-    package var hasApplyStalled: Bool { applyStalledValue.load(ordering: .relaxed) }
+    package var hasApplyStalled: Bool { applyStalledValue.load(ordering: .sequentiallyConsistent) }
     /// The latency of WAL writes while they are persistently slow or one hangs; otherwise 0.
-    package var slowDiskMilliseconds: UInt64 { slowDiskValue.load(ordering: .relaxed) }
+    package var slowDiskMilliseconds: UInt64 {
+        slowDiskValue.load(ordering: .sequentiallyConsistent)
+    }
     /// When this member last lost its leader; `nil` if it never did.
     package var leaderLostAt: Instant? {
-        let value = leaderLostValue.load(ordering: .relaxed)
+        let value = leaderLostValue.load(ordering: .sequentiallyConsistent)
         return value == 0 ? nil : Instant(nanoseconds: value)
     }
     /// The last term in which this member has campaigned before the election timeout; 0 if none.
-    var earlyElection: Term { Term(earlyElectionValue.load(ordering: .acquiring)) }
+    var earlyElection: Term { Term(earlyElectionValue.load(ordering: .sequentiallyConsistent)) }
 
     /// The previous leader, if it has transferred leadership to this member and has not yet been
     /// asked for the remaining TTLs of its leases. The consensus role sets it.
@@ -131,7 +136,7 @@ package final class ReplicaStatus: Sendable {
 
     /// The last term whose leadership this member gives up in order to stop or to be removed; 0 if
     /// there is none. The consensus role sets it before the transfer.
-    package var partingTerm: Term { Term(partingTermValue.load(ordering: .acquiring)) }
+    package var partingTerm: Term { Term(partingTermValue.load(ordering: .sequentiallyConsistent)) }
 
     /// Whether followers may have applied a revocation of the lease that this leader has not
     /// applied yet.
@@ -146,11 +151,11 @@ package final class ReplicaStatus: Sendable {
 
     /// Whether the present leader lacks entries that this member has committed.
     package var conflictsWithLeader: Bool {
-        term > 0 && conflictingTermValue.load(ordering: .relaxed) == term.rawValue
+        term > 0 && conflictingTermValue.load(ordering: .sequentiallyConsistent) == term.rawValue
     }
 
     func publish(conflictingTerm term: Term) {
-        conflictingTermValue.store(term.rawValue, ordering: .relaxed)
+        conflictingTermValue.store(term.rawValue, ordering: .sequentiallyConsistent)
     }
 
     /// Removes and returns a corrupted WAL segment that is no longer needed, and that the caller
@@ -160,7 +165,7 @@ package final class ReplicaStatus: Sendable {
     func publish(healedLog: WALHealing.Finding) { healedWALValue.withLock { $0 = healedLog } }
 
     /// The number of watch commands that the apply role has received but not executed.
-    package var watchBacklog: Int { watchBacklogValue.load(ordering: .relaxed) }
+    package var watchBacklog: Int { watchBacklogValue.load(ordering: .sequentiallyConsistent) }
 
     /// The part of the WAL that the scrub may read; `nil` before the WAL role exists.
     var durableWAL: DurableWAL? { durableWALValue.withLock { $0 } }
@@ -171,26 +176,26 @@ package final class ReplicaStatus: Sendable {
     /// that it had acknowledged. The consensus role sets it together with `hasLostEntries`; the
     /// startup checks (`EtcdAdmission`) set and clear it.
     package var abstains: Bool {
-        get { abstainsValue.load(ordering: .acquiring) }
-        set { abstainsValue.store(newValue, ordering: .releasing) }
+        get { abstainsValue.load(ordering: .sequentiallyConsistent) }
+        set { abstainsValue.store(newValue, ordering: .sequentiallyConsistent) }
     }
 
     /// Whether this member may elect itself as the only voter. False until a member that has lost
     /// entries has caught up, because its Raft log may end at a time when it was the only voter.
     /// The startup checks (`EtcdAdmission`) set it.
     package var mayLeadAlone: Bool {
-        get { leadsAloneValue.load(ordering: .acquiring) }
-        set { leadsAloneValue.store(newValue, ordering: .releasing) }
+        get { leadsAloneValue.load(ordering: .sequentiallyConsistent) }
+        set { leadsAloneValue.store(newValue, ordering: .sequentiallyConsistent) }
     }
 
     /// Whether this member has lost entries that it had acknowledged to the current leader.
-    package var hasLostEntries: Bool { lostEntriesValue.load(ordering: .acquiring) }
+    package var hasLostEntries: Bool { lostEntriesValue.load(ordering: .sequentiallyConsistent) }
 
     /// A term that this member has had before, according to its peers. The startup checks
     /// (`EtcdAdmission`) set it before the roles start.
     package var recalledTerm: Term {
-        get { Term(recalledTermValue.load(ordering: .acquiring)) }
-        set { recalledTermValue.store(newValue.rawValue, ordering: .releasing) }
+        get { Term(recalledTermValue.load(ordering: .sequentiallyConsistent)) }
+        set { recalledTermValue.store(newValue.rawValue, ordering: .sequentiallyConsistent) }
     }
 
     /// The members whose keys have differed from those of the majority in the last comparison, or
@@ -242,7 +247,7 @@ package final class ReplicaStatus: Sendable {
     }
 
     package var raftState: RaftState {
-        switch roleValue.load(ordering: .acquiring) {
+        switch roleValue.load(ordering: .sequentiallyConsistent) {
         case 1: .preCandidate
         case 2: .candidate
         case 3: .leader
@@ -253,9 +258,9 @@ package final class ReplicaStatus: Sendable {
     /// Publishes the leader and this member's Raft state. Only the consensus role calls this, and
     /// tests that stand in for it.
     package func publish(leader: MemberID, raftState: RaftState) {
-        let previous = leaderValue.exchange(leader.rawValue, ordering: .acquiringAndReleasing)
+        let previous = leaderValue.exchange(leader.rawValue, ordering: .sequentiallyConsistent)
         if leader != .none, previous != leader.rawValue {
-            leaderChangesValue.wrappingAdd(1, ordering: .relaxed)
+            leaderChangesValue.wrappingAdd(1, ordering: .sequentiallyConsistent)
         }
         let code: UInt8 =
             switch raftState {
@@ -264,70 +269,80 @@ package final class ReplicaStatus: Sendable {
             case .candidate: 2
             case .leader: 3
             }
-        roleValue.store(code, ordering: .releasing)
+        roleValue.store(code, ordering: .sequentiallyConsistent)
     }
 
     package func publish(term: Term, committed: LogIndex) {
-        termValue.store(term.rawValue, ordering: .releasing)
-        committedValue.store(committed.rawValue, ordering: .releasing)
+        termValue.store(term.rawValue, ordering: .sequentiallyConsistent)
+        committedValue.store(committed.rawValue, ordering: .sequentiallyConsistent)
     }
 
     func publish(leadsUndisputed: Bool) {
-        undisputedValue.store(leadsUndisputed, ordering: .releasing)
+        undisputedValue.store(leadsUndisputed, ordering: .sequentiallyConsistent)
     }
 
     func publish(leadsUntil instant: Instant) {
-        leadsUntilValue.store(instant.nanoseconds, ordering: .releasing)
+        leadsUntilValue.store(instant.nanoseconds, ordering: .sequentiallyConsistent)
     }
 
-    func publish(applied: LogIndex) { appliedValue.store(applied.rawValue, ordering: .releasing) }
+    func publish(applied: LogIndex) {
+        appliedValue.store(applied.rawValue, ordering: .sequentiallyConsistent)
+    }
 
     func publishProgress(at instant: Instant) {
-        lastProgressValue.store(instant.nanoseconds, ordering: .relaxed)
+        lastProgressValue.store(instant.nanoseconds, ordering: .sequentiallyConsistent)
     }
 
     func publish(restoresSnapshot: Bool) {
-        restoresValue.store(restoresSnapshot, ordering: .relaxed)
+        restoresValue.store(restoresSnapshot, ordering: .sequentiallyConsistent)
     }
 
     func publish(waitedMilliseconds: UInt64) {
-        waitedValue.store(waitedMilliseconds, ordering: .relaxed)
+        waitedValue.store(waitedMilliseconds, ordering: .sequentiallyConsistent)
     }
 
     /// Publishes the faults that only the consensus role knows. `health(at:)` adds the others.
-    func publish(health: MemberHealth) { healthValue.store(health.rawValue, ordering: .relaxed) }
+    func publish(health: MemberHealth) {
+        healthValue.store(health.rawValue, ordering: .sequentiallyConsistent)
+    }
 
     func publish(hasApplyStalled: Bool) {
-        applyStalledValue.store(hasApplyStalled, ordering: .relaxed)
+        applyStalledValue.store(hasApplyStalled, ordering: .sequentiallyConsistent)
     }
 
     func publish(slowDiskMilliseconds: UInt64) {
-        slowDiskValue.store(slowDiskMilliseconds, ordering: .relaxed)
+        slowDiskValue.store(slowDiskMilliseconds, ordering: .sequentiallyConsistent)
     }
 
     func publish(partingTerm term: Term) {
         // `Atomic.max` of Swift 6.3 would compare the values as signed numbers.
-        partingTermValue.store(max(term, partingTerm).rawValue, ordering: .releasing)
+        partingTermValue.store(max(term, partingTerm).rawValue, ordering: .sequentiallyConsistent)
     }
 
     func publish(hasLostEntries: Bool) {
-        lostEntriesValue.store(hasLostEntries, ordering: .releasing)
+        lostEntriesValue.store(hasLostEntries, ordering: .sequentiallyConsistent)
     }
 
     func publishLeaderLost(at instant: Instant) {
-        leaderLostValue.store(instant.nanoseconds, ordering: .relaxed)
+        leaderLostValue.store(instant.nanoseconds, ordering: .sequentiallyConsistent)
     }
 
     func publish(earlyElection term: Term) {
-        earlyElectionValue.store(term.rawValue, ordering: .releasing)
+        earlyElectionValue.store(term.rawValue, ordering: .sequentiallyConsistent)
     }
 
     /// Publishes whether the disk of the WAL is full.
-    func publish(storageFull: Bool) { storageFullValue.store(storageFull, ordering: .releasing) }
+    func publish(storageFull: Bool) {
+        storageFullValue.store(storageFull, ordering: .sequentiallyConsistent)
+    }
 
-    func publish(databaseFull: Bool) { databaseFullValue.store(databaseFull, ordering: .releasing) }
+    func publish(databaseFull: Bool) {
+        databaseFullValue.store(databaseFull, ordering: .sequentiallyConsistent)
+    }
 
-    func publish(watchBacklog: Int) { watchBacklogValue.store(watchBacklog, ordering: .relaxed) }
+    func publish(watchBacklog: Int) {
+        watchBacklogValue.store(watchBacklog, ordering: .sequentiallyConsistent)
+    }
 
-    package func publishStopping() { stoppingValue.store(true, ordering: .releasing) }
+    package func publishStopping() { stoppingValue.store(true, ordering: .sequentiallyConsistent) }
 }

@@ -14,7 +14,9 @@ package final class RequestIDs: Sendable {
         last = Atomic(RequestIDs.first(member: member, now: now))
     }
 
-    package func next() -> UInt64 { last.wrappingAdd(1, ordering: .relaxed).newValue }
+    package func next() -> UInt64 {
+        last.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
+    }
 
     /// Returns the initial ID: 16 bits of the member ID, 40 bits of the time in milliseconds, and
     /// an 8-bit counter that may overflow into the time.

@@ -31,7 +31,7 @@ package final class Alarms: Sendable {
 
     /// Whether NOSPACE and CORRUPT have been active together, and one of them still is. etcd before
     /// 3.6 then enforces at most one of them.
-    var hasHadBothKinds: Bool { hadBothKinds.load(ordering: .relaxed) }
+    var hasHadBothKinds: Bool { hadBothKinds.load(ordering: .sequentiallyConsistent) }
 
     private func isActive(_ kind: AlarmType) -> Bool {
         active.withLock { $0.contains { $0.alarm == kind } }
@@ -90,7 +90,9 @@ package final class Alarms: Sendable {
     }
 
     private func noteKinds() {
-        if isOutOfSpace == isCorrupt { hadBothKinds.store(isCorrupt, ordering: .relaxed) }
+        if isOutOfSpace == isCorrupt {
+            hadBothKinds.store(isCorrupt, ordering: .sequentiallyConsistent)
+        }
     }
 
     /// Replaces all alarms by those of the database. Skips records that cannot be decoded.

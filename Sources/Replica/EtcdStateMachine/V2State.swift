@@ -41,21 +41,27 @@ package final class V2State: Sendable {
     /// What the store contains, and whether it accepts requests.
     package var status: V2KeysStatus { content.read { $0.status } }
     /// Whether v2 writes are accepted. Takes no lock.
-    package var isWritable: Bool { writable.load(ordering: .acquiring) }
+    package var isWritable: Bool { writable.load(ordering: .sequentiallyConsistent) }
     package var mode: V2KeysMode { isWritable ? .writable : .suspended }
     package var isCurrent: Bool { status.isCurrent }
     package var lastChange: LogIndex { status.lastChange }
 
     /// The index of the last entry with a bare v2 request (etcd's original format), which etcd 3.6
     /// and later cannot read.
-    package var lastBareRequest: LogIndex { LogIndex(bareRequest.load(ordering: .relaxed)) }
+    package var lastBareRequest: LogIndex {
+        LogIndex(bareRequest.load(ordering: .sequentiallyConsistent))
+    }
     func noteBareRequest(at index: LogIndex) {
-        bareRequest.store(index.rawValue, ordering: .relaxed)
+        bareRequest.store(index.rawValue, ordering: .sequentiallyConsistent)
     }
 
     /// The index of the last entry with a `V2KeysEntry`, which etcd ignores.
-    package var lastKeysEntry: LogIndex { LogIndex(keysEntry.load(ordering: .relaxed)) }
-    func noteKeysEntry(at index: LogIndex) { keysEntry.store(index.rawValue, ordering: .relaxed) }
+    package var lastKeysEntry: LogIndex {
+        LogIndex(keysEntry.load(ordering: .sequentiallyConsistent))
+    }
+    func noteKeysEntry(at index: LogIndex) {
+        keysEntry.store(index.rawValue, ordering: .sequentiallyConsistent)
+    }
 
     /// Whether the store contains keys or users, or the Raft log contains a `V2KeysEntry`.
     package var isInUse: Bool {
@@ -64,26 +70,28 @@ package final class V2State: Sendable {
 
     /// Whether bare v2 requests must not be proposed, because a member may run a release that
     /// cannot read them.
-    package var rejectsBareRequests: Bool { unreadable.load(ordering: .relaxed) }
+    package var rejectsBareRequests: Bool { unreadable.load(ordering: .sequentiallyConsistent) }
     package func publish(rejectsBareRequests: Bool) {
-        unreadable.store(rejectsBareRequests, ordering: .relaxed)
+        unreadable.store(rejectsBareRequests, ordering: .sequentiallyConsistent)
     }
 
     /// Whether the cluster version has ever been lowered. If so, a cluster below 3.6 can have
     /// members of later releases, which fail on bare v2 requests.
-    package var isOfLoweredCluster: Bool { lowered.load(ordering: .relaxed) }
-    package func noteDowngrade() { lowered.store(true, ordering: .relaxed) }
+    package var isOfLoweredCluster: Bool { lowered.load(ordering: .sequentiallyConsistent) }
+    package func noteDowngrade() { lowered.store(true, ordering: .sequentiallyConsistent) }
 
     /// The approximate size of the keys when they are saved.
-    package var savedBytes: Int { size.load(ordering: .relaxed) }
+    package var savedBytes: Int { size.load(ordering: .sequentiallyConsistent) }
     /// The bytes in the database that saving the keys now would free; negative if the copy would
     /// grow.
-    package var freedBytes: Int { sizeInDatabase.load(ordering: .relaxed) - savedBytes }
+    package var freedBytes: Int {
+        sizeInDatabase.load(ordering: .sequentiallyConsistent) - savedBytes
+    }
 
     /// Records that the current store has been written to the database.
     func noteSaved() { noteDatabase(contains: content.read { $0.store.savedBytes }) }
     package func noteDatabase(contains bytes: Int) {
-        sizeInDatabase.store(bytes, ordering: .relaxed)
+        sizeInDatabase.store(bytes, ordering: .sequentiallyConsistent)
     }
 
     /// Returns whether a write to `path` would create so many parent directories that its cost is
@@ -125,7 +133,7 @@ package final class V2State: Sendable {
     }
 
     /// Whether authentication is enabled for the v2 API. Takes no lock.
-    package var isAuthEnabled: Bool { requiresAuth.load(ordering: .relaxed) }
+    package var isAuthEnabled: Bool { requiresAuth.load(ordering: .sequentiallyConsistent) }
 
     /// Returns the value of a key, for internal use. The read is not counted in the statistics.
     package func peek(_ path: Bytes) -> Bytes? {
@@ -135,10 +143,12 @@ package final class V2State: Sendable {
     /// Updates the values that are read without the lock. Call with the lock held.
     func publishValues(of content: Content) {
         let isOn = content.store.peek(V2State.authSwitch)?.value == Bytes("true")
-        requiresAuth.store(isOn, ordering: .relaxed)
-        expiration.store(content.store.nextExpiration?.unixNanoseconds ?? .max, ordering: .relaxed)
-        size.store(content.store.savedBytes, ordering: .relaxed)
-        writable.store(content.status.isWritable, ordering: .releasing)
+        requiresAuth.store(isOn, ordering: .sequentiallyConsistent)
+        expiration.store(
+            content.store.nextExpiration?.unixNanoseconds ?? .max, ordering: .sequentiallyConsistent
+        )
+        size.store(content.store.savedBytes, ordering: .sequentiallyConsistent)
+        writable.store(content.status.isWritable, ordering: .sequentiallyConsistent)
     }
 
     /// Starts a watch, or returns its event from the history. Later events arrive at `address` as
@@ -187,7 +197,7 @@ package final class V2State: Sendable {
     package func change<Value: Sendable, Failure: Error>(
         _ body: (V2Store) throws(Failure) -> Value
     ) throws(Failure) -> Value {
-        defer { isChanged.store(true, ordering: .relaxed) }
+        defer { isChanged.store(true, ordering: .sequentiallyConsistent) }
         return try content.write { content throws(Failure) in try body(content.store) }
     }
 
@@ -196,7 +206,7 @@ package final class V2State: Sendable {
     func change<Value: Sendable, Failure: Error>(
         at index: LogIndex, _ body: (V2Store) throws(Failure) -> Value
     ) throws(Failure) -> Value {
-        defer { isChanged.store(true, ordering: .relaxed) }
+        defer { isChanged.store(true, ordering: .sequentiallyConsistent) }
         return try content.write { content throws(Failure) in
             content.status.lastChange = index
             return try body(content.store)
@@ -220,7 +230,7 @@ package final class V2State: Sendable {
     /// there were changes since the last call. Apply role only.
     package func publishChanges(deliver: (ReplyAddress, AddressedReply) -> Void) {
         // Without this check, v3 writes would wait for readers of the v2 store.
-        guard isChanged.exchange(false, ordering: .relaxed) else { return }
+        guard isChanged.exchange(false, ordering: .sequentiallyConsistent) else { return }
         content.write { content in
             publishValues(of: content)
             for delivery in content.store.takeDeliveries() {
@@ -234,7 +244,7 @@ package final class V2State: Sendable {
 
     /// When the next node expires; in the distant future if none does. Takes no lock.
     package var nextExpiration: WallTime {
-        WallTime(unixNanoseconds: expiration.load(ordering: .relaxed))
+        WallTime(unixNanoseconds: expiration.load(ordering: .sequentiallyConsistent))
     }
 
     /// Encodes the store in etcd's snapshot format.

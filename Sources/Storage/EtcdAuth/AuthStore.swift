@@ -168,8 +168,8 @@ package final class AuthStore: Sendable {
 
     /// Updates the atomic copies. Call with the lock held after each change of these values.
     func publish(_ state: State) {
-        publishedEnabled.store(state.isEnabled, ordering: .releasing)
-        publishedRevision.store(state.revision, ordering: .releasing)
+        publishedEnabled.store(state.isEnabled, ordering: .sequentiallyConsistent)
+        publishedRevision.store(state.revision, ordering: .sequentiallyConsistent)
     }
 
     static func write(revision: UInt64, to backend: Backend) {
@@ -180,8 +180,8 @@ package final class AuthStore: Sendable {
 
     // MARK: queries
 
-    package var isEnabled: Bool { publishedEnabled.load(ordering: .acquiring) }
-    package var revision: UInt64 { publishedRevision.load(ordering: .acquiring) }
+    package var isEnabled: Bool { publishedEnabled.load(ordering: .sequentiallyConsistent) }
+    package var revision: UInt64 { publishedRevision.load(ordering: .sequentiallyConsistent) }
 
     /// Checks the access to a key range. Returns the error if it is denied, and `nil` if it is
     /// permitted or auth is disabled.

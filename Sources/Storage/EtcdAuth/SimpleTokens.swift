@@ -18,8 +18,12 @@ struct SimpleTokens: Sendable {
             self.expires = Atomic(expires.nanoseconds)
         }
 
-        func isValid(at now: Instant) -> Bool { expires.load(ordering: .relaxed) > now.nanoseconds }
-        func extend(to end: Instant) { expires.max(end.nanoseconds, ordering: .relaxed) }
+        func isValid(at now: Instant) -> Bool {
+            expires.load(ordering: .sequentiallyConsistent) > now.nanoseconds
+        }
+        func extend(to end: Instant) {
+            expires.max(end.nanoseconds, ordering: .sequentiallyConsistent)
+        }
     }
 
     private static let firstSweep = 1_024

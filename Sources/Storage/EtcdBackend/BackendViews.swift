@@ -37,7 +37,8 @@ package final class BackendViews: Sendable {
     /// Whether any read may have to wait for the disk: the database takes more than three quarters
     /// of the memory, or `preload` has not reached its end.
     package var mayBeCold: Bool {
-        isLarge.load(ordering: .relaxed) || isPreloading.load(ordering: .relaxed)
+        isLarge.load(ordering: .sequentiallyConsistent)
+            || isPreloading.load(ordering: .sequentiallyConsistent)
     }
 
     /// Reads a part of the database into the system's page cache, unless it is too large for that.
@@ -47,9 +48,9 @@ package final class BackendViews: Sendable {
     /// - Returns: `nil` after the last part.
     package func preload(from offset: Int) -> Int? {
         let snapshot = view().snapshot
-        let end = isLarge.load(ordering: .relaxed) ? 0 : snapshot.imageBytes
+        let end = isLarge.load(ordering: .sequentiallyConsistent) ? 0 : snapshot.imageBytes
         let next = offset + BackendViews.preloadBytes
-        isPreloading.store(next < end, ordering: .relaxed)
+        isPreloading.store(next < end, ordering: .sequentiallyConsistent)
         if offset < end { snapshot.preload(offset..<min(next, end)) }
         return next < end ? next : nil
     }
@@ -81,7 +82,7 @@ package final class BackendViews: Sendable {
     /// Makes `view` the state that readers get from now on. Only the writer calls it.
     func publish(_ view: ReadView, of database: Database) {
         let next = BackendViews.state(view, database)
-        isLarge.store(next.inUseBytes > memoryBytes / 4 * 3, ordering: .relaxed)
+        isLarge.store(next.inUseBytes > memoryBytes / 4 * 3, ordering: .sequentiallyConsistent)
         // The old view may hold the last reference to its snapshot, so release it outside the lock.
         let old = state.write { state in
             let old = state

@@ -17,7 +17,7 @@ package final class CommitSync: Sendable {
     }
 
     /// The duration of `run`.
-    var nanoseconds: UInt64 { tookNanoseconds.load(ordering: .acquiring) }
+    var nanoseconds: UInt64 { tookNanoseconds.load(ordering: .sequentiallyConsistent) }
 
     /// Runs the fsyncs, and blocks until the disk has finished. `Backend.finishCommit` reports
     /// errors.
@@ -26,7 +26,7 @@ package final class CommitSync: Sendable {
         let start = clock.monotonic()
         pending.run {
             tookNanoseconds.store(
-                clock.monotonic().nanoseconds(since: start), ordering: .releasing)
+                clock.monotonic().nanoseconds(since: start), ordering: .sequentiallyConsistent)
         }
     }
 }

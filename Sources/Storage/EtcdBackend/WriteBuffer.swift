@@ -38,15 +38,15 @@ final class WriteBuffer: Sendable {
         let prefix = key.withUnsafeBytes { KeyOrder.prefix($0) }
         part.writes.write { $0.set(Write(prefix: prefix, key: key, value: value)) }
         // Only the owner stores, so load and store need not be atomic together.
-        if prefix < part.lowestPrefix.load(ordering: .relaxed) {
-            part.lowestPrefix.store(prefix, ordering: .releasing)
+        if prefix < part.lowestPrefix.load(ordering: .sequentiallyConsistent) {
+            part.lowestPrefix.store(prefix, ordering: .sequentiallyConsistent)
         }
     }
 
     func find(_ bucket: Int, _ key: UnsafeRawBufferPointer) -> BufferedValue {
         let part = parts[bucket]
         let prefix = KeyOrder.prefix(key)
-        if prefix < part.lowestPrefix.load(ordering: .acquiring) { return .unknown }
+        if prefix < part.lowestPrefix.load(ordering: .sequentiallyConsistent) { return .unknown }
         return part.writes.read { writes in
             guard let write = writes.find(key, prefix: prefix) else { return .unknown }
             return write.value.map { .value($0) } ?? .deleted

@@ -8,7 +8,7 @@ import Synchronization
 final class ChangingMemberStatus: MemberStatusSource {
     let leader = Atomic<Bool>(true)
 
-    var knowsLeader: Bool { leader.load(ordering: .relaxed) }
+    var knowsLeader: Bool { leader.load(ordering: .sequentiallyConsistent) }
     var isLearner: Bool { false }
     var electionMilliseconds: UInt64 { 1_000 }
     var serverVersion: SemanticVersion { .etcd37 }

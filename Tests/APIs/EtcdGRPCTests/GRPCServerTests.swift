@@ -376,12 +376,12 @@ struct GRPCServerTests {
         try client.open(
             "/etcdserverpb.Watch/Watch", stream: 1, fields: [("hasleader", "true")])
         try client.open("/etcdserverpb.Watch/Watch", stream: 3)
-        memberStatus.leader.store(false, ordering: .relaxed)
+        memberStatus.leader.store(false, ordering: .sequentiallyConsistent)
         client.loop.advanceTime(by: .milliseconds(2_500))
         #expect(try client.responses().isEmpty)
-        memberStatus.leader.store(true, ordering: .relaxed)
+        memberStatus.leader.store(true, ordering: .sequentiallyConsistent)
         client.loop.advanceTime(by: .milliseconds(1_500))
-        memberStatus.leader.store(false, ordering: .relaxed)
+        memberStatus.leader.store(false, ordering: .sequentiallyConsistent)
         client.loop.advanceTime(by: .milliseconds(2_000))
         #expect(held.value.log.isEmpty)
         client.loop.advanceTime(by: .milliseconds(2_000))
@@ -394,12 +394,12 @@ struct GRPCServerTests {
     @Test("a stream that is opened during an election can wait for the leader")
     func leaderAwaited() throws {
         let memberStatus = ChangingMemberStatus()
-        memberStatus.leader.store(false, ordering: .relaxed)
+        memberStatus.leader.store(false, ordering: .sequentiallyConsistent)
         let (client, _) = try connect(memberStatus: memberStatus)
         try client.open(
             "/etcdserverpb.Watch/Watch", stream: 1, fields: [("hasleader", "true")])
         client.loop.advanceTime(by: .milliseconds(1_500))
-        memberStatus.leader.store(true, ordering: .relaxed)
+        memberStatus.leader.store(true, ordering: .sequentiallyConsistent)
         client.loop.advanceTime(by: .seconds(10))
         #expect(try client.responses().isEmpty)
     }

@@ -22,7 +22,7 @@ struct LeaderLossMonitorTests {
     func idleTime() {
         let loop = EmbeddedEventLoop()
         let memberStatus = ChangingMemberStatus()
-        memberStatus.leader.store(false, ordering: .relaxed)
+        memberStatus.leader.store(false, ordering: .sequentiallyConsistent)
         let watch = LeaderLossMonitor(
             memberStatus: memberStatus, dispatcher: ReplyDispatchers([loop]).all[0])
         let early = WatchedCall()

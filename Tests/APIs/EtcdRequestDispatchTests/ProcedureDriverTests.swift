@@ -26,7 +26,7 @@ private final class ScriptedRelay: QueryRelay {
     init(_ responses: [PeerResponse]) { self.responses = responses }
 
     func send(_ query: PeerQuery, on loop: any EventLoop) -> EventLoopFuture<PeerResponse> {
-        let number = requests.add(1, ordering: .relaxed).oldValue
+        let number = requests.add(1, ordering: .sequentiallyConsistent).oldValue
         return number < responses.count
             ? loop.makeSucceededFuture(responses[number]) : loop.makeFailedFuture(Rejected())
     }
@@ -41,7 +41,7 @@ private final class KeepAlive {
     private(set) var outcomes: [Result<Int64, ServerError>] = []
     private(set) weak var driver: ProcedureDriver<LeaseQuery>?
 
-    var requests: Int { relay.requests.load(ordering: .relaxed) }
+    var requests: Int { relay.requests.load(ordering: .sequentiallyConsistent) }
 
     init(leader: MemberID = 2, _ responses: [PeerResponse] = []) {
         dispatcher = ReplyDispatcher(number: 0, eventLoop: loop)

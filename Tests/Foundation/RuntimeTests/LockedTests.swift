@@ -55,9 +55,11 @@ struct LockedTests {
         try await onThreads(3) { number in
             if number == 0 {
                 _ = Self.wait(.seconds(30)) { shared.entries.total >= 4 }
-                return shared.pair.write { _ in shared.isOver.store(true, ordering: .relaxed) }
+                return shared.pair.write { _ in
+                    shared.isOver.store(true, ordering: .sequentiallyConsistent)
+                }
             }
-            while !shared.isOver.load(ordering: .relaxed) {
+            while !shared.isOver.load(ordering: .sequentiallyConsistent) {
                 guard ContinuousClock.now < end else { return shared.failures.add() }
                 // A reader stays until the other has come in, unless that one has to wait.
                 shared.pair.read { _ in

@@ -342,7 +342,9 @@ struct PeerServiceClientTests {
     func unfinished() async throws {
         let calls = Atomic<Int>.Box()
         let services = FakeServices { response in
-            if calls.value.wrappingAdd(1, ordering: .relaxed).oldValue > 0 { response() }
+            if calls.value.wrappingAdd(1, ordering: .sequentiallyConsistent).oldValue > 0 {
+                response()
+            }
         }
         try await withLeader(services) { leader in
             let futures = try await leader.loop.submit {
@@ -355,7 +357,7 @@ struct PeerServiceClientTests {
             let times = try await EventLoopFuture.whenAllSucceed(futures, on: leader.loop).get()
             #expect(times == [60, 61, 62])
             // The first has been repeated by itself.
-            #expect(calls.value.load(ordering: .relaxed) == 4)
+            #expect(calls.value.load(ordering: .sequentiallyConsistent) == 4)
         }
     }
 
@@ -378,10 +380,10 @@ struct PeerServiceClientTests {
     func burst() async throws {
         let (running, peak) = (Atomic<Int>.Box(), Atomic<Int>.Box())
         let services = FakeServices { response in
-            let now = running.value.wrappingAdd(1, ordering: .relaxed).newValue
-            _ = peak.value.max(now, ordering: .relaxed)
+            let now = running.value.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
+            _ = peak.value.max(now, ordering: .sequentiallyConsistent)
             MultiThreadedEventLoopGroup.singleton.next().scheduleTask(in: .milliseconds(1)) {
-                running.value.wrappingSubtract(1, ordering: .relaxed)
+                running.value.wrappingSubtract(1, ordering: .sequentiallyConsistent)
                 response()
             }
         }
@@ -391,7 +393,8 @@ struct PeerServiceClientTests {
                 let time = try await future.get()
                 #expect(time == 60)
             }
-            #expect(peak.value.load(ordering: .relaxed) <= RequestLimiter.runningMax / 2)
+            #expect(
+                peak.value.load(ordering: .sequentiallyConsistent) <= RequestLimiter.runningMax / 2)
         }
     }
 

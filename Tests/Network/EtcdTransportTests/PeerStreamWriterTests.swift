@@ -41,7 +41,7 @@ struct PeerStreamWriterTests {
             disagreements: PeerDisagreements(identity: testIdentity, logger: logger),
             snapshots: SnapshotTransfers(files: MemorySnapshots()), logger: logger)
         writer = PeerStreamWriter(kind: .message, context: context, responder: responder) {
-            [closed] _ in closed.value.wrappingAdd(1, ordering: .relaxed)
+            [closed] _ in closed.value.wrappingAdd(1, ordering: .sequentiallyConsistent)
         }
     }
 
@@ -142,7 +142,7 @@ struct PeerStreamWriterTests {
         }
         #expect(!responder.isAborted)
         loop.advanceTime(by: .seconds(7))
-        #expect(responder.isAborted && closed.value.load(ordering: .relaxed) == 1)
+        #expect(responder.isAborted && closed.value.load(ordering: .sequentiallyConsistent) == 1)
     }
 
     @Test("a stream that the peer has closed rejects messages, and is reported once")
@@ -151,7 +151,7 @@ struct PeerStreamWriterTests {
         #expect(writer.post([message(1)], at: now) == 0)
         loop.run()
         responder.onClose?()
-        #expect(closed.value.load(ordering: .relaxed) == 1)
+        #expect(closed.value.load(ordering: .sequentiallyConsistent) == 1)
         #expect(responder.onClose == nil && responder.onWritable == nil)
         #expect(writer.post([message(1)], at: now) == 1)
     }
@@ -162,7 +162,7 @@ struct PeerStreamWriterTests {
         writer.close()
         loop.run()
         #expect(try written() == [message(1)])
-        #expect(responder.isFinished && closed.value.load(ordering: .relaxed) == 0)
+        #expect(responder.isFinished && closed.value.load(ordering: .sequentiallyConsistent) == 0)
     }
 }
 

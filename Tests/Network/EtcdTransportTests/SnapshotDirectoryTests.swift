@@ -82,10 +82,10 @@ struct SnapshotDirectoryTests {
         let part = ByteBuffer(repeating: 1, count: 8 << 20)
         let syncs = Atomic(0)
         disk.intercept = { operation in
-            if operation.kind == .sync { syncs.add(1, ordering: .relaxed) }
+            if operation.kind == .sync { syncs.add(1, ordering: .sequentiallyConsistent) }
             return nil
         }
         for _ in 0..<9 { try file.append(part) }
-        #expect(syncs.load(ordering: .relaxed) == 2)
+        #expect(syncs.load(ordering: .sequentiallyConsistent) == 2)
     }
 }

@@ -195,10 +195,10 @@ struct SnapshotTests {
         let image = TestImage(bytes: bytes)
         let (appends, ahead) = (Atomic<Int>.Box(), Atomic<Int>.Box())
         let files = MemorySnapshots {
-            let count = appends.value.wrappingAdd(1, ordering: .relaxed).oldValue
+            let count = appends.value.wrappingAdd(1, ordering: .sequentiallyConsistent).oldValue
             // Every earlier part had at most this length.
             let lead = image.readBytes - count * (256 << 10)
-            _ = ahead.value.max(lead, ordering: .relaxed)
+            _ = ahead.value.max(lead, ordering: .sequentiallyConsistent)
             usleep(2_000)
         }
         try await withMembers(files: files) { first, _ in
@@ -207,7 +207,7 @@ struct SnapshotTests {
             #expect(sent.snapshots == [true])
             #expect(files.record.databases[9]?.count == bytes)
             // The kernel's buffers on both sides (Linux allows 36 MiB), and a few chunks.
-            #expect(ahead.value.load(ordering: .relaxed) < 48 << 20)
+            #expect(ahead.value.load(ordering: .sequentiallyConsistent) < 48 << 20)
         }
     }
 

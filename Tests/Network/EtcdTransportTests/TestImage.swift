@@ -23,7 +23,7 @@ final class TestImage: DatabaseImage {
     }
 
     /// The end of the data that was read.
-    var readBytes: Int { highest.load(ordering: .relaxed) }
+    var readBytes: Int { highest.load(ordering: .sequentiallyConsistent) }
 
     func readImage(at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws -> Int {
         gate?.wait()
@@ -31,7 +31,7 @@ final class TestImage: DatabaseImage {
         // Shorter than requested, as reads can be.
         let count = buffer.count > 1 ? buffer.count * 2 / 3 : buffer.count
         for place in 0..<count { buffer[place] = Self.byte(at: offset + place, seed) }
-        _ = highest.max(offset + count, ordering: .relaxed)
+        _ = highest.max(offset + count, ordering: .sequentiallyConsistent)
         return count
     }
 

@@ -11,11 +11,11 @@ final class VirtualTime: Sendable {
 
     private let nanoseconds = Atomic<UInt64>(VirtualTime.origin)
 
-    var now: UInt64 { nanoseconds.load(ordering: .relaxed) }
+    var now: UInt64 { nanoseconds.load(ordering: .sequentiallyConsistent) }
 
     func advance(to later: UInt64) {
         precondition(later >= now)
-        nanoseconds.store(later, ordering: .relaxed)
+        nanoseconds.store(later, ordering: .sequentiallyConsistent)
     }
 }
 
@@ -38,7 +38,7 @@ final class SimulatedClock: Clock {
     }
 
     func jump(by nanoseconds: Int64) {
-        wallOffset.wrappingAdd(nanoseconds, ordering: .relaxed)
+        wallOffset.wrappingAdd(nanoseconds, ordering: .sequentiallyConsistent)
     }
 
     func now() -> ClockReading {
@@ -46,7 +46,7 @@ final class SimulatedClock: Clock {
             monotonic: Instant(nanoseconds: time.now * rate / 1_000),
             wall: WallTime(
                 unixNanoseconds: SimulatedClock.epoch + Int64(time.now - VirtualTime.origin)
-                    + wallOffset.load(ordering: .relaxed)))
+                    + wallOffset.load(ordering: .sequentiallyConsistent)))
     }
 
     /// The time of the run at which the monotonic clock reaches an instant.

@@ -57,19 +57,19 @@ private struct Reader {
     var random: RandomSource
 
     mutating func run() {
-        while !promises.isOver.load(ordering: .acquiring) {
-            let written = promises.written.load(ordering: .acquiring)
+        while !promises.isOver.load(ordering: .sequentiallyConsistent) {
+            let written = promises.written.load(ordering: .sequentiallyConsistent)
             let view = views.view()
             for _ in 0..<20 where written > 0 { lookUp(1 + random.below(written), in: view) }
             if random.oneIn(10), written > 0 { scan(upTo: written, in: view) }
-            promises.reads.wrappingAdd(1, ordering: .relaxed)
+            promises.reads.wrappingAdd(1, ordering: .sequentiallyConsistent)
         }
     }
 
     private func lookUp(_ revision: Int, in view: ReadView) {
         let value = view.get(TestBuckets.key, key: revisionKey(revision))
         if value == nil {
-            if promises.compacted.load(ordering: .acquiring) < revision {
+            if promises.compacted.load(ordering: .sequentiallyConsistent) < revision {
                 promises.fail("revision \(revision) is missing")
             }
         } else if value != Promises.value(revision) {
@@ -86,7 +86,7 @@ private struct Reader {
             if value.count < 20 { promises.fail("a value is incomplete") }
             return keys.count < 200
         }
-        let compacted = promises.compacted.load(ordering: .acquiring)
+        let compacted = promises.compacted.load(ordering: .sequentiallyConsistent)
         let last = min(written, start + keys.count - 1)
         guard compacted < start else { return }
         if keys.isEmpty || last < min(written, start + 199) {
@@ -116,7 +116,7 @@ struct ConcurrencyTests {
             }
         }
         defer {
-            promises.isOver.store(true, ordering: .releasing)
+            promises.isOver.store(true, ordering: .sequentiallyConsistent)
             for reader in readers { reader.join() }
         }
         for round in 1...6 {
@@ -130,29 +130,31 @@ struct ConcurrencyTests {
             try write(50, to: backend, promises)
             try backend.finishDefragment(job)
             // Each reader has run before the next round.
-            let reads = promises.reads.load(ordering: .relaxed)
-            while promises.reads.load(ordering: .relaxed) < reads + 3 { sched_yield() }
+            let reads = promises.reads.load(ordering: .sequentiallyConsistent)
+            while promises.reads.load(ordering: .sequentiallyConsistent) < reads + 3 {
+                sched_yield()
+            }
             #expect(backend.statistics.defragmentations == round)
         }
-        promises.isOver.store(true, ordering: .releasing)
+        promises.isOver.store(true, ordering: .sequentiallyConsistent)
         #expect(promises.found == [])
         #expect(backend.committedSnapshot().check() == [])
     }
 
     private func write(_ count: Int, to backend: Backend, _ promises: Promises) throws {
         for _ in 0..<count {
-            let revision = promises.written.load(ordering: .relaxed) + 1
+            let revision = promises.written.load(ordering: .sequentiallyConsistent) + 1
             backend.put(
                 TestBuckets.key, key: revisionKey(revision), value: Promises.value(revision))
-            promises.written.store(revision, ordering: .releasing)
+            promises.written.store(revision, ordering: .sequentiallyConsistent)
             if revision % 70 == 0 { try backend.commit() }
         }
     }
 
     private func compact(_ backend: Backend, _ promises: Promises) throws {
-        let from = promises.compacted.load(ordering: .relaxed)
-        let to = promises.written.load(ordering: .relaxed) - 100
-        promises.compacted.store(to, ordering: .releasing)
+        let from = promises.compacted.load(ordering: .sequentiallyConsistent)
+        let to = promises.written.load(ordering: .sequentiallyConsistent) - 100
+        promises.compacted.store(to, ordering: .sequentiallyConsistent)
         for revision in from + 1...to {
             backend.delete(TestBuckets.key, key: revisionKey(revision))
             if revision % 150 == 0 { try backend.commit() }

@@ -252,8 +252,10 @@ struct LeaseConcurrencyTests {
                     while !shared.isDone.load(ordering: .sequentiallyConsistent) {
                         // There can be fewer threads than tasks.
                         await Task.yield()
-                        let attemptsMax = shared.attemptsMax.load(ordering: .relaxed)
-                        if shared.attempts.load(ordering: .relaxed) >= attemptsMax { continue }
+                        let attemptsMax = shared.attemptsMax.load(ordering: .sequentiallyConsistent)
+                        if shared.attempts.load(ordering: .sequentiallyConsistent) >= attemptsMax {
+                            continue
+                        }
                         let id = Int64(random.below(400)) + 1
                         let now = shared.now
                         if case .renewed(let ttl) = lessor.renew(id, now: now) {
@@ -261,7 +263,7 @@ struct LeaseConcurrencyTests {
                                 id, until: now.nanoseconds + UInt64(ttl) * 1_000_000_000)
                         }
                         _ = lessor.timeToLive(id, withKeys: true, now: now)
-                        shared.attempts.add(1, ordering: .relaxed)
+                        shared.attempts.add(1, ordering: .sequentiallyConsistent)
                     }
                 }
             }
@@ -274,8 +276,11 @@ struct LeaseConcurrencyTests {
                     next += 1
                 }
                 // Few renewals per step, so that leases expire. The step waits for half of them.
-                let half = shared.attemptsMax.add(40, ordering: .relaxed).newValue - 20
-                while shared.attempts.load(ordering: .relaxed) < half { await Task.yield() }
+                let half =
+                    shared.attemptsMax.add(40, ordering: .sequentiallyConsistent).newValue - 20
+                while shared.attempts.load(ordering: .sequentiallyConsistent) < half {
+                    await Task.yield()
+                }
                 shared.clock.add(200_000_000, ordering: .sequentiallyConsistent)
                 let now = shared.now
                 for id in lessor.takeExpired(now: now, max: 500) {

@@ -35,7 +35,7 @@ struct StoreConcurrencyTests {
 
     /// Every transaction writes its number to sixteen keys, and deletes or creates two others.
     private static func write(_ stage: Stage) async throws {
-        defer { stage.isOver.store(true, ordering: .releasing) }
+        defer { stage.isOver.store(true, ordering: .sequentiallyConsistent) }
         let fixture = try StoreFixture()
         var random = RandomSource(seed: 9)
         for number in 0..<800 {
@@ -62,7 +62,7 @@ struct StoreConcurrencyTests {
         var random = RandomSource(seed: seed)
         var reads = 0
         var newest: Int64 = 0
-        while !stage.isOver.load(ordering: .acquiring) {
+        while !stage.isOver.load(ordering: .sequentiallyConsistent) {
             // There can be fewer threads than tasks.
             await Task.yield()
             guard let reader = stage.reader.withLock({ $0 }) else { continue }

@@ -21,12 +21,12 @@ package final class ManualClock: Clock {
     }
 
     package func advance(milliseconds: UInt64) {
-        elapsed.wrappingAdd(milliseconds * 1_000_000, ordering: .relaxed)
+        elapsed.wrappingAdd(milliseconds * 1_000_000, ordering: .sequentiallyConsistent)
     }
 
     package func now() -> ClockReading {
-        let nanoseconds = elapsed.load(ordering: .relaxed)
-        if doubles { elapsed.store(nanoseconds * 2, ordering: .relaxed) }
+        let nanoseconds = elapsed.load(ordering: .sequentiallyConsistent)
+        if doubles { elapsed.store(nanoseconds * 2, ordering: .sequentiallyConsistent) }
         return ManualClock.start.advanced(byNanoseconds: nanoseconds)
     }
 }

@@ -121,7 +121,7 @@ final class SimulatedMapping: FileMapping {
         unreadable.withLock { $0 = sectors }
         precondition(size <= SimulatedDisk.mappingBytesMax, "a simulated file is too large")
         let end = min(size, capacity)
-        let old = fileBytes.exchange(end, ordering: .acquiringAndReleasing)
+        let old = fileBytes.exchange(end, ordering: .sequentiallyConsistent)
         if end < old {
             (memory + end).initializeMemory(as: UInt8.self, repeating: 0xFF, count: old - end)
         }
@@ -134,7 +134,8 @@ final class SimulatedMapping: FileMapping {
     func read(at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(FileError)
         -> Int
     {
-        let count = min(buffer.count, max(0, fileBytes.load(ordering: .acquiring) - offset))
+        let count = min(
+            buffer.count, max(0, fileBytes.load(ordering: .sequentiallyConsistent) - offset))
         try checkReadable(offset..<offset + count, unreadable: unreadable.withLock { $0 }, path: "")
         buffer.copyMemory(from: UnsafeRawBufferPointer(start: base + offset, count: count))
         return count

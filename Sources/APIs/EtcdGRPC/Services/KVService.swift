@@ -206,9 +206,9 @@ extension TxnResponse {
 private final class CancellationFlag: Sendable {
     private let hasEnded = Atomic<Bool>(false)
 
-    var isSet: Bool { hasEnded.load(ordering: .relaxed) }
+    var isSet: Bool { hasEnded.load(ordering: .sequentiallyConsistent) }
 
-    func set() { hasEnded.store(true, ordering: .relaxed) }
+    func set() { hasEnded.store(true, ordering: .sequentiallyConsistent) }
 }
 
 extension ServerCall {

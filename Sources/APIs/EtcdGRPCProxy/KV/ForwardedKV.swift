@@ -122,13 +122,13 @@ final class ForwardedKV: Sendable {
             touched += txn.compare.map { KeySpan($0.key, $0.rangeEnd) }
         }
         if !touched.isEmpty { cache.remove(touched) }
-        let begun = latest.load(ordering: .relaxed)
+        let begun = latest.load(ordering: .sequentiallyConsistent)
         send(request, for: call) { response in
             let revision = response.revision
             if self.isOrdered, revision < begun, let current = request.linearizable {
                 return self.perform(current, for: call, then: body)
             }
-            self.latest.max(revision, ordering: .relaxed)
+            self.latest.max(revision, ordering: .sequentiallyConsistent)
             if !touched.isEmpty { self.cache.remove(touched, revision: revision) }
             body(response)
         }
@@ -159,7 +159,7 @@ final class ForwardedKV: Sendable {
     }
 
     /// Notes the revision of a response that the proxy has received for itself.
-    func note(revision: Int64) { latest.max(revision, ordering: .relaxed) }
+    func note(revision: Int64) { latest.max(revision, ordering: .sequentiallyConsistent) }
 }
 
 extension RequestOp.Request {

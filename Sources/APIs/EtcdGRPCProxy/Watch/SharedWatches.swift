@@ -107,6 +107,7 @@ final class SharedWatches {
     }
 
     private func noteCount() {
-        metrics.coalescedWatches.store(suppliers.count - watchCount, ordering: .relaxed)
+        metrics.coalescedWatches.store(
+            suppliers.count - watchCount, ordering: .sequentiallyConsistent)
     }
 }

@@ -194,9 +194,9 @@ final class V2Access: Sendable {
     func awaitBarrier(_ exchange: Exchange, then: @escaping (ServerError?) -> Void) {
         let hasUsers = isEnabled || handler.v3.auth.isEnabled
         let bytes = hasUsers ? exchange.head.byteCount + exchange.bodyBytes + Self.overheadBytes : 0
-        let total = waitingBytes.add(bytes, ordering: .relaxed).newValue
+        let total = waitingBytes.add(bytes, ordering: .sequentiallyConsistent).newValue
         let waiter = BarrierWaiter(handler, dispatchers.dispatcher(of: exchange.eventLoop)) {
-            self.waitingBytes.subtract(bytes, ordering: .relaxed)
+            self.waitingBytes.subtract(bytes, ordering: .sequentiallyConsistent)
             then($0)
         }
         guard total <= Self.waitingBytesMax else { return waiter.end(.tooManyRequests) }
@@ -225,11 +225,13 @@ final class V2Access: Sendable {
     func catchUpForKeys(_ exchange: Exchange, then: @escaping (ServerError?) -> Void) {
         if handler.status.leadsUndisputed { return then(nil) }
         let now = handler.clock.monotonic()
-        if isOpen, now.nanoseconds < openUntil.load(ordering: .relaxed) { return then(nil) }
+        if isOpen, now.nanoseconds < openUntil.load(ordering: .sequentiallyConsistent) {
+            return then(nil)
+        }
         catchUp(exchange) { failure in
             if failure == nil, self.isOpen, !self.hasRoot {
                 let end = now.advanced(byMilliseconds: Self.openMilliseconds)
-                self.openUntil.store(end.nanoseconds, ordering: .relaxed)
+                self.openUntil.store(end.nanoseconds, ordering: .sequentiallyConsistent)
             }
             then(failure)
         }

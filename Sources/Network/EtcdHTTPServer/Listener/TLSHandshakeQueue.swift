@@ -41,8 +41,8 @@ final class TLSHandshakeQueue {
 
     /// Registers a handshake, and ends old ones if the listener has too many.
     func begin(_ handshake: TLSHandshake) {
-        let number = shared.begunHandshakes.add(1, ordering: .relaxed).newValue
-        shared.openHandshakes.add(1, ordering: .relaxed)
+        let number = shared.begunHandshakes.add(1, ordering: .sequentiallyConsistent).newValue
+        shared.openHandshakes.add(1, ordering: .sequentiallyConsistent)
         handshakes.append((handshake, number, eventLoop.now + Self.limit))
         evict(beyond: shared.handshakesMax)
         setTimer()
@@ -53,10 +53,10 @@ final class TLSHandshakeQueue {
     /// Other loops may have older handshakes, and a flood may reach this loop alone. So a handshake
     /// is ended only if at least `count` others have begun after it.
     func evict(beyond count: Int) {
-        let latest = shared.begunHandshakes.load(ordering: .relaxed)
+        let latest = shared.begunHandshakes.load(ordering: .sequentiallyConsistent)
         removeEnded()
         for _ in 0..<Self.evictionsMax {
-            guard shared.openHandshakes.load(ordering: .relaxed) > count,
+            guard shared.openHandshakes.load(ordering: .sequentiallyConsistent) > count,
                 let oldest = handshakes.first, latest - oldest.number >= count
             else { return }
             oldest.handshake.evict()
@@ -65,7 +65,7 @@ final class TLSHandshakeQueue {
     }
 
     /// Must be called once for each handshake when it has ended.
-    func end() { shared.openHandshakes.subtract(1, ordering: .relaxed) }
+    func end() { shared.openHandshakes.subtract(1, ordering: .sequentiallyConsistent) }
 
     private func removeEnded() {
         while let first = handshakes.first, first.handshake.hasEnded { handshakes.removeFirst() }

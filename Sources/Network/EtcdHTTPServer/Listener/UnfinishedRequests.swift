@@ -30,8 +30,8 @@ package final class RequestBudget: Sendable {
     /// exceeds the budget, and the loop holds more than an equal share of the budget. Shares are
     /// needed because an event loop can drop only its own connections.
     fileprivate func isExceeded(byUserWith bytes: Int) -> Bool {
-        heldBytes.load(ordering: .relaxed) > bytesMax
-            && bytes > bytesMax / max(1, users.load(ordering: .relaxed))
+        heldBytes.load(ordering: .sequentiallyConsistent) > bytesMax
+            && bytes > bytesMax / max(1, users.load(ordering: .sequentiallyConsistent))
     }
 }
 
@@ -117,10 +117,10 @@ final class UnfinishedRequests {
 
     private func account(_ bytes: Int) {
         guard bytes != 0 else { return }
-        if heldBytes == 0 { budget?.users.add(1, ordering: .relaxed) }
+        if heldBytes == 0 { budget?.users.add(1, ordering: .sequentiallyConsistent) }
         heldBytes += bytes
-        budget?.heldBytes.add(bytes, ordering: .relaxed)
-        if heldBytes == 0 { budget?.users.subtract(1, ordering: .relaxed) }
+        budget?.heldBytes.add(bytes, ordering: .sequentiallyConsistent)
+        if heldBytes == 0 { budget?.users.subtract(1, ordering: .sequentiallyConsistent) }
     }
 
     private var holdsTooMuch: Bool { budget?.isExceeded(byUserWith: heldBytes) ?? false }

@@ -41,12 +41,12 @@ final class PeerActivity: Sendable {
 
     /// Records that the peer has forwarded a proposal.
     func forwarded(at now: Instant) {
-        forwardedAt.store(now.nanoseconds, ordering: .relaxed)
+        forwardedAt.store(now.nanoseconds, ordering: .sequentiallyConsistent)
     }
 
     /// Whether clients of the peer are probably waiting for a commit.
     func hasForwarded(by now: Instant) -> Bool {
-        let last = forwardedAt.load(ordering: .relaxed)
+        let last = forwardedAt.load(ordering: .sequentiallyConsistent)
         return last != 0 && now.nanoseconds < last + Self.forwardingNanoseconds
     }
 

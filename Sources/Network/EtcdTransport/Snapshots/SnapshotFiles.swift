@@ -40,7 +40,7 @@ package final class SnapshotDirectory: SnapshotFiles {
     }
 
     package func create() throws -> any SnapshotFile {
-        let number = created.wrappingAdd(1, ordering: .relaxed).oldValue
+        let number = created.wrappingAdd(1, ordering: .sequentiallyConsistent).oldValue
         // An existing file of that name is left over from an earlier run.
         return try SnapshotTemporaryFile(
             temporary: "\(path)/tmp-db-\(number)", directory: path, fileSystem: fileSystem,

@@ -67,18 +67,20 @@ package final class SnapshotTransfers: Sendable {
     /// Reserves a slot for sending a snapshot. Returns false if none is free; otherwise call
     /// `endSending` afterwards.
     func beginSending() -> Bool { Self.begin(sending) }
-    func endSending() { sending.wrappingSubtract(1, ordering: .relaxed) }
+    func endSending() { sending.wrappingSubtract(1, ordering: .sequentiallyConsistent) }
 
     /// Reserves a slot for receiving a snapshot. Returns false if none is free; otherwise call
     /// `endReceiving` afterwards.
     func beginReceiving() -> Bool { Self.begin(receiving) }
-    func endReceiving() { receiving.wrappingSubtract(1, ordering: .relaxed) }
+    func endReceiving() { receiving.wrappingSubtract(1, ordering: .sequentiallyConsistent) }
 
     private static func begin(_ count: borrowing Atomic<Int>) -> Bool {
-        if count.wrappingAdd(1, ordering: .relaxed).newValue <= SnapshotLimits.transfersMax {
+        if count.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
+            <= SnapshotLimits.transfersMax
+        {
             return true
         }
-        count.wrappingSubtract(1, ordering: .relaxed)
+        count.wrappingSubtract(1, ordering: .sequentiallyConsistent)
         return false
     }
 }

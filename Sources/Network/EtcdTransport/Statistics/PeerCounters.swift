@@ -24,17 +24,17 @@ package final class SnapshotCounters: Sendable {
     package let durations = Histogram(first: 0.1, count: 10)
     private let running = Atomic<Int>(0)
 
-    package var inFlight: Int { running.load(ordering: .relaxed) }
+    package var inFlight: Int { running.load(ordering: .sequentiallyConsistent) }
 
-    func begin() { running.wrappingAdd(1, ordering: .relaxed) }
+    func begin() { running.wrappingAdd(1, ordering: .sequentiallyConsistent) }
 
     func end(afterNanoseconds duration: UInt64) {
-        running.wrappingSubtract(1, ordering: .relaxed)
+        running.wrappingSubtract(1, ordering: .sequentiallyConsistent)
         durations.observe(nanoseconds: duration)
     }
 
     func endFailed() {
-        running.wrappingSubtract(1, ordering: .relaxed)
+        running.wrappingSubtract(1, ordering: .sequentiallyConsistent)
         failures.add()
     }
 }

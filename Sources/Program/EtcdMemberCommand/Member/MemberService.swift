@@ -100,7 +100,7 @@ final class MemberService: Sendable {
         case .failed: return 1
         case .removed: return BootstrapError.removed.exitCode
         case .corrupted, .repaired, .otherLineage:
-            if isStopRequested.load(ordering: .acquiring) { return 0 }
+            if isStopRequested.load(ordering: .sequentiallyConsistent) { return 0 }
             return ProcessRestart(ignoresForce: true).run(systemd: systemd, logger: logger)
         }
     }
@@ -259,7 +259,7 @@ final class MemberService: Sendable {
                 parts.reloadFiles()
                 continue
             }
-            if isStopRequested.exchange(true, ordering: .acquiringAndReleasing) {
+            if isStopRequested.exchange(true, ordering: .sequentiallyConsistent) {
                 // No data is lost: acknowledged writes are on disk.
                 logger.warning(
                     "received another signal; exiting at once", metadata: ["signal": "\(signal)"])

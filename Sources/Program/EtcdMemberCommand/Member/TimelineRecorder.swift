@@ -75,7 +75,7 @@ final class TimelineRecorder: Sendable {
         do throws(FileError) {
             try timeline.save()
         } catch {
-            if hasWarned.exchange(true, ordering: .relaxed) { return }
+            if hasWarned.exchange(true, ordering: .sequentiallyConsistent) { return }
             logger.warning("cannot save the times of revisions", metadata: ["error": "\(error)"])
         }
     }

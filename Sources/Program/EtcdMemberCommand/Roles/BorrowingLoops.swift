@@ -38,9 +38,9 @@ final class BorrowingLoops: Sendable {
             let position = loopIDs.firstIndex(of: ObjectIdentifier(loop))
         else { return role.wake() }
         let borrower = borrowers[position]
-        if borrower.isScheduled.exchange(true, ordering: .relaxed) { return }
+        if borrower.isScheduled.exchange(true, ordering: .sequentiallyConsistent) { return }
         borrower.loop.execute { [role] in
-            borrower.isScheduled.store(false, ordering: .relaxed)
+            borrower.isScheduled.store(false, ordering: .sequentiallyConsistent)
             role.runOnCallingThread()
         }
     }

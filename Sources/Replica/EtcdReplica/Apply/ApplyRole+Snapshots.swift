@@ -130,8 +130,10 @@ extension ApplyRole {
     mutating func restore(_ snapshot: Snapshot, _ outputs: inout [ApplyOutput]) {
         precondition(
             snapshot.metadata.index >= appliedIndex, "A snapshot must not undo applied entries.")
-        metrics.snapshotsBeingApplied.wrappingAdd(1, ordering: .relaxed)
-        defer { metrics.snapshotsBeingApplied.wrappingSubtract(1, ordering: .relaxed) }
+        metrics.snapshotsBeingApplied.wrappingAdd(1, ordering: .sequentiallyConsistent)
+        defer {
+            metrics.snapshotsBeingApplied.wrappingSubtract(1, ordering: .sequentiallyConsistent)
+        }
         let replaced = (snapshot: snapshots.last, applied: appliedIndex)
         logger.info(
             "applying snapshot",

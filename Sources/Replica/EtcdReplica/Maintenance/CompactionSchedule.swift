@@ -90,7 +90,8 @@ struct CompactionSchedule {
         let metrics = v3State.views.metrics
         metrics.compactionTotal.observe(Double(nanoseconds) / 1e6)
         metrics.compactedKeys.add(UInt64(keys))
-        metrics.lastCompaction.store(time.unixNanoseconds / 1_000_000_000, ordering: .relaxed)
+        metrics.lastCompaction.store(
+            time.unixNanoseconds / 1_000_000_000, ordering: .sequentiallyConsistent)
         let backend = v3State.views.backend
         let hash = v3State.store.reader.compactionHashes[revision]?.hash
         logger.info(

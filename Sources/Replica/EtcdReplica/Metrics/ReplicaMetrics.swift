@@ -85,7 +85,7 @@ package final class ReplicaMetrics: Sendable {
         text.gauge(
             "etcd_server_snapshot_apply_in_progress_total",
             "1 if the server is applying the incoming snapshot. 0 if none.",
-            Double(snapshotsBeingApplied.load(ordering: .relaxed)))
+            Double(snapshotsBeingApplied.load(ordering: .sequentiallyConsistent)))
         writePromotions(into: &text)
         text.family(
             "etcd_server_id",

@@ -106,12 +106,14 @@ package final class Login: Sendable {
     }
 
     /// Skips the comparison of the password if it has not begun: the client no longer waits.
-    package func abandon() { abandoned.store(true, ordering: .relaxed) }
+    package func abandon() { abandoned.store(true, ordering: .sequentiallyConsistent) }
 
-    var isAbandoned: Bool { abandoned.load(ordering: .relaxed) }
+    var isAbandoned: Bool { abandoned.load(ordering: .sequentiallyConsistent) }
 
     /// The auth revision at which the password was compared.
-    var revision: UInt64 { checkedRevision.load(ordering: .acquiring) }
+    var revision: UInt64 { checkedRevision.load(ordering: .sequentiallyConsistent) }
 
-    func note(revision: UInt64) { checkedRevision.store(revision, ordering: .releasing) }
+    func note(revision: UInt64) {
+        checkedRevision.store(revision, ordering: .sequentiallyConsistent)
+    }
 }

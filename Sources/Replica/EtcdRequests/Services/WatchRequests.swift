@@ -33,7 +33,7 @@ package final class WatchRequests: Sendable {
         if replica.status.watchBacklog >= Limits.roleQueueMax / 4 {
             return .failure(.tooManyRequests)
         }
-        let id = nextStream.wrappingAdd(1, ordering: .relaxed).newValue
+        let id = nextStream.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
         let outbox = WatchOutbox(streamID: id, memory: memory)
         guard apply.post(.watch(.open(outbox, address))) else {
             return .failure(.tooManyRequests)

@@ -188,7 +188,7 @@ extension V3ReadState {
         text.gauge(
             "etcd_debugging_mvcc_db_compaction_last",
             "The unix time of the last db compaction. Resets to 0 on start.",
-            Double(metrics.lastCompaction.load(ordering: .relaxed)))
+            Double(metrics.lastCompaction.load(ordering: .sequentiallyConsistent)))
         text.histogram(
             "etcd_mvcc_hash_duration_seconds",
             "The latency distribution of storage hash operation.",

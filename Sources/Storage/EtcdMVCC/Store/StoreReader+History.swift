@@ -5,10 +5,12 @@ package import RuntimeCore
 import Synchronization
 
 extension StoreReader: WatchHistory {
-    package var isCorrupted: Bool { hasMissedEvents.load(ordering: .relaxed) }
+    package var isCorrupted: Bool { hasMissedEvents.load(ordering: .sequentiallyConsistent) }
 
     private func noteCorruption() {
-        if views.corruption != nil { hasMissedEvents.store(true, ordering: .relaxed) }
+        if views.corruption != nil {
+            hasMissedEvents.store(true, ordering: .sequentiallyConsistent)
+        }
     }
 
     /// Calls `body` with the changes in the revisions `from...through`, in order. Stops after

@@ -42,11 +42,11 @@ package final class StoreReader: Sendable {
     }
 
     /// The revision of the newest complete write; 1 for a new store.
-    package var currentRevision: Int64 { current.load(ordering: .acquiring) }
+    package var currentRevision: Int64 { current.load(ordering: .sequentiallyConsistent) }
 
     /// The revision of the last compaction, below which nothing can be read; -1 if the store has
     /// never been compacted.
-    package var compactRevision: Int64 { compact.load(ordering: .acquiring) }
+    package var compactRevision: Int64 { compact.load(ordering: .sequentiallyConsistent) }
 
     /// The number of keys that exist now.
     package var keyCount: Int { state.read { $0.index.keyCount } }
@@ -141,7 +141,7 @@ package final class StoreReader: Sendable {
     /// Returns the error for a record that the index names, but that a read at `revision` has not
     /// found in the database.
     func missing(_ record: Revision, at revision: Int64) -> MVCCError {
-        if replacing.load(ordering: .acquiring) { return .unavailable }
+        if replacing.load(ordering: .sequentiallyConsistent) { return .unavailable }
         if let corruption = views.corruption { return .corrupt("\(corruption)") }
         if revision < compactRevision { return .compacted }
         return .corrupt("no record of revision \(record.main), \(record.sub)")
@@ -151,18 +151,18 @@ package final class StoreReader: Sendable {
 
     /// Makes a complete write visible.
     func publish(_ revision: Int64) {
-        precondition(revision > current.load(ordering: .relaxed))
-        current.store(revision, ordering: .releasing)
+        precondition(revision > current.load(ordering: .sequentiallyConsistent))
+        current.store(revision, ordering: .sequentiallyConsistent)
     }
 
     /// Makes revisions below `revision` unreadable, before their records are deleted.
     func publishCompaction(_ revision: Int64) {
         state.write { $0.compactRevision = revision }
-        compact.store(revision, ordering: .releasing)
+        compact.store(revision, ordering: .sequentiallyConsistent)
     }
 
     /// From here on until `install`, a missing record means that the database is being replaced.
-    func startReplacing() { replacing.store(true, ordering: .releasing) }
+    func startReplacing() { replacing.store(true, ordering: .sequentiallyConsistent) }
 
     /// Replaces the index and the revisions by those that were read from a database.
     func install(_ index: consuming sending TreeIndex, current: Int64, compact: Int64) {
@@ -170,9 +170,9 @@ package final class StoreReader: Sendable {
         state.write { state in
             if let index = index.take() { state.index = index }
             state.compactRevision = compact
-            self.current.store(current, ordering: .releasing)
-            self.compact.store(compact, ordering: .releasing)
+            self.current.store(current, ordering: .sequentiallyConsistent)
+            self.compact.store(compact, ordering: .sequentiallyConsistent)
         }
-        replacing.store(false, ordering: .releasing)
+        replacing.store(false, ordering: .sequentiallyConsistent)
     }
 }

@@ -85,7 +85,7 @@ package final class WatchOutbox: Sendable {
     deinit {
         let counted = state.withLock { $0.counted }
         if counted > 0 { memory?.add(-counted, .events) }
-        memory?.add(-requestBytes.load(ordering: .relaxed), .requests)
+        memory?.add(-requestBytes.load(ordering: .sequentiallyConsistent), .requests)
     }
 
     // MARK: for the event loop
@@ -134,7 +134,7 @@ package final class WatchOutbox: Sendable {
     }
 
     private func hold(_ bytes: Int) {
-        requestBytes.add(bytes, ordering: .relaxed)
+        requestBytes.add(bytes, ordering: .sequentiallyConsistent)
         memory?.add(bytes, .requests)
     }
 

@@ -379,6 +379,6 @@ struct TLSHandshakeTests {
         }
         for loop in loops { loop.drain() }
         eventLoop.advanceTime(by: .seconds(1))
-        #expect(shared.openHandshakes.load(ordering: .relaxed) == 0)
+        #expect(shared.openHandshakes.load(ordering: .sequentiallyConsistent) == 0)
     }
 }

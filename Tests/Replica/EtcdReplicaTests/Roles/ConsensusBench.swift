@@ -40,7 +40,7 @@ final class ConsensusBench {
         var sensors = ConsensusRole.Sensors()
         sensors.link = { [surroundings] id in surroundings.links.withLock { $0[id] } }
         sensors.applyNanoseconds = { [surroundings] in
-            surroundings.applyNanoseconds.load(ordering: .relaxed)
+            surroundings.applyNanoseconds.load(ordering: .sequentiallyConsistent)
         }
         let confState = ConfState(voters: voters, learners: learners)
         let node = RawNode(
@@ -110,7 +110,9 @@ final class ConsensusBench {
     @discardableResult
     func tick(afterMilliseconds delay: UInt64 = 100) -> [ConsensusOutput] {
         now = now.advanced(byMilliseconds: delay)
-        if isWorking { surroundings.applyNanoseconds.add(50_000_000, ordering: .relaxed) }
+        if isWorking {
+            surroundings.applyNanoseconds.add(50_000_000, ordering: .sequentiallyConsistent)
+        }
         return settle([])
     }
 

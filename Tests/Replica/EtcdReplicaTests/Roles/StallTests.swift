@@ -79,7 +79,9 @@ struct StallTests {
         let start = bench.now.monotonic
         for _ in 0..<1_000 {
             // Far less than an expensive entry takes: the thread mostly waits for the disk.
-            if isWorking { bench.surroundings.applyNanoseconds.add(1_000, ordering: .relaxed) }
+            if isWorking {
+                bench.surroundings.applyNanoseconds.add(1_000, ordering: .sequentiallyConsistent)
+            }
             bench.tick()
         }
         #expect(bench.status.lastProgressAt == (isWorking ? bench.now.monotonic : start))

@@ -24,8 +24,8 @@ struct LoadGenerator: Sendable {
     /// Assigns consecutive numbers to the writes of all clients.
     private final class WriteCounter: Sendable {
         private let begun = Atomic<Int>(0)
-        var count: Int { begun.load(ordering: .relaxed) }
-        func next() -> Int { begun.wrappingAdd(1, ordering: .relaxed).oldValue }
+        var count: Int { begun.load(ordering: .sequentiallyConsistent) }
+        func next() -> Int { begun.wrappingAdd(1, ordering: .sequentiallyConsistent).oldValue }
     }
 
     let settings: CommandSettings
