@@ -1,12 +1,13 @@
 //  Readers on other threads while the owner writes, commits and compacts.
 
 import EtcdBackend
-import EtcdMVCC
 import EtcdProto
 import RuntimeCore
 import Synchronization
 import TestSupport
 import Testing
+
+@testable import EtcdMVCC
 
 @Suite("Concurrent reads", .oneAtATime)
 struct StoreConcurrencyTests {
@@ -31,6 +32,24 @@ struct StoreConcurrencyTests {
             for try await count in group { reads += count }
             #expect(reads > 0)
         }
+    }
+
+    /// Otherwise a read of the current revision would fail as compacted instead of starting again.
+    @Test("a reader that meets a compaction in the index also sees its revision")
+    func compactionIsPublishedAtOnce() async throws {
+        let reader = try StoreFixture().reader
+        let last: Int64 = 20_000
+        let writer = Task { for revision in 1...last { reader.publishCompaction(revision) } }
+        var disagreements = 0
+        while reader.compactRevision < last {
+            await Task.yield()
+            for _ in 0..<100 {
+                let met = reader.state.read { $0.compactRevision }
+                if reader.compactRevision < met { disagreements += 1 }
+            }
+        }
+        await writer.value
+        #expect(disagreements == 0)
     }
 
     /// Every transaction writes its number to sixteen keys, and deletes or creates two others.

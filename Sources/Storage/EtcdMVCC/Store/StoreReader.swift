@@ -157,8 +157,12 @@ package final class StoreReader: Sendable {
 
     /// Makes revisions below `revision` unreadable, before their records are deleted.
     func publishCompaction(_ revision: Int64) {
-        state.write { $0.compactRevision = revision }
-        compact.store(revision, ordering: .sequentiallyConsistent)
+        state.write { state in
+            state.compactRevision = revision
+            // Under the lock, because a read that the index rejects uses this copy to decide
+            // whether it starts again.
+            compact.store(revision, ordering: .sequentiallyConsistent)
+        }
     }
 
     /// From here on until `install`, a missing record means that the database is being replaced.
