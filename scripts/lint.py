@@ -23,6 +23,8 @@ ANYWHERE = [
     (r"^\s*public\b", "nothing is public: we ship a program"),
     (r"\bMutex\b", "slow with many threads: use Locked"),
     (r"(^|\{|case .*:| in)\s*\([^()]*,[^()]*\) = \(", "assign each variable on a line of its own"),
+    (r"\.(relaxed|acquiring|releasing|acquiringAndReleasing)\b",
+     "no test shows a wrong weak ordering: use .sequentiallyConsistent"),
     (r"\btry!", "a failure that nobody sees"),
     (r"@Suite\b(?!.*\.oneAtATime)", "a suite needs the trait .oneAtATime"),
 ]

@@ -30,7 +30,8 @@ static const struct {
 };
 enum { SIGNAL_COUNT = sizeof fatal_signals / sizeof fatal_signals[0] };
 
-// Facts about the program, collected in advance because the handler cannot look them up.
+// Facts about the program, collected in advance because the handler cannot look them up. They are
+// written before other threads start, as is `handler_stack`.
 static struct {
     const char *version;
     const unsigned char *build_id;
@@ -39,6 +40,7 @@ static struct {
     uintptr_t base, end;
 } program;
 static const char *_Atomic bus_error_mark;
+// An element is written before `file_count` includes it, and the handler reads the count first.
 static const char *files[FILES_MAX];
 static atomic_int file_count;
 static atomic_bool uses_standard_output;

@@ -14,7 +14,8 @@ package final class RoleThread: Sendable {
     /// Runs the role if it has work. Returns the time at which it must run again even without a
     /// message, in nanoseconds of the monotonic clock: 0 for now, `UInt64.max` for never.
     ///
-    /// Sendable because a `Turn` gives it to one thread at a time.
+    /// Sendable because a `Turn` gives it to one thread at a time. The lock of the turn makes the
+    /// writes of one run visible to the next.
     package struct Step: @unchecked Sendable {
         let run: () -> UInt64
 

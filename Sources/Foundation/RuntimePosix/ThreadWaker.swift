@@ -7,6 +7,10 @@ import Synchronization
 
 /// Lets one thread sleep until any other thread wakes it. `wake` makes a system call only if the
 /// thread sleeps.
+///
+/// Every access to `state` is an exchange, and so pairs with the previous one. After `sleep`, the
+/// thread therefore sees all that was written before the calls of `wake` that it has consumed. A
+/// plain store at the end of `sleep` would not guarantee that.
 final class ThreadWaker: Sendable {
     private enum State: UInt8, AtomicRepresentable {
         case running, sleeping

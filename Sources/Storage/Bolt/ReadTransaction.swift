@@ -7,6 +7,9 @@ package import RuntimeCore
 /// It stays readable after later commits, after the database gets a new memory mapping, and after
 /// the database is closed. Its pages are not reused while it exists, so the file may grow. A read
 /// of a corrupted page returns no data, and reports the page in `ReadTransactions.corruption`.
+///
+/// Pages are read without a lock. The writer has written them before it publishes this object under
+/// a lock, and reuses them only after `deinit` has taken and released the lock of `live`.
 package final class ReadTransaction: Sendable {
     /// The ID of the transaction that committed this state.
     package let transactionID: UInt64
@@ -30,6 +33,9 @@ package final class ReadTransaction: Sendable {
     }
 
     deinit { live.remove(transactionID) }
+
+    /// The size of one page of the file, in bytes.
+    package var pageSize: Int { meta.pageSize }
 
     /// Whether the pages have checksums. False if another program, such as etcd, has committed this
     /// state. The next commit then computes the checksums.
@@ -161,6 +167,10 @@ package final class ReadTransaction: Sendable {
 
     // MARK: Page cache
 
+    /// The bytes that a page fault reads from the disk on every host. A page of the database can be
+    /// larger, and then needs several faults unless it is prefetched.
+    static let faultBytes = 4_096
+
     /// Starts to read pages from the disk, adjacent ones together. Ignores invalid numbers.
     ///
     /// - Parameter length: how many pages to read from each number on.
@@ -179,13 +189,13 @@ package final class ReadTransaction: Sendable {
         mapping.prefetch(at: run.lowerBound, count: run.count)
     }
 
-    /// Returns a verified page like `PageSpace.page`, but first requests all its overflow pages
-    /// from the disk at once. The checksum would otherwise wait for them one by one.
+    /// Returns a verified page like `PageSpace.page`, but first requests all of it from the disk at
+    /// once. The checksum would otherwise wait for one page fault after the other.
     ///
-    /// - Parameter requested: the number of its pages that need no further request.
-    func wholePage(_ reference: PageReference, requested: Int = 1) -> Page? {
+    /// - Parameter requestedBytes: the number of its bytes that need no further request.
+    func wholePage(_ reference: PageReference, requestedBytes: Int = faultBytes) -> Page? {
         guard let page = space.unverifiedPage(reference.number) else { return nil }
-        if page.extent > requested * meta.pageSize {
+        if page.extent > requestedBytes {
             mapping.prefetch(at: Int(reference.number) * meta.pageSize, count: page.extent)
         }
         return space.matches(page, reference) ? page : nil

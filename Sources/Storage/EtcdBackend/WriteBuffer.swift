@@ -23,7 +23,8 @@ final class WriteBuffer: Sendable {
     /// The writes to one bucket.
     private final class Part: Sendable {
         /// The lowest numeric prefix (first eight bytes) of any written key. Most lookups are for
-        /// smaller keys, and can skip the lock.
+        /// smaller keys, and can skip the lock. `set` lowers it before the owner publishes the
+        /// revision of the write, so a reader of that revision does not skip the write.
         let lowestPrefix = Atomic<UInt64>(UInt64.max)
         let writes = ReadWriteLocked(OrderedWrites())
     }

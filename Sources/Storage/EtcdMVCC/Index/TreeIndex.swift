@@ -12,7 +12,8 @@ import RuntimeCore
 /// bytes, depending on how much it has in common with its neighbors.
 ///
 /// It is `Sendable` although it holds pointers: it cannot be copied and no node belongs to two
-/// trees, so the owner of the tree has exclusive access to its nodes.
+/// trees, so the owner of the tree has exclusive access to its nodes. Readers share the lock, so
+/// only `mutating` methods and their helpers may write to a node.
 struct TreeIndex: ~Copyable, @unchecked Sendable {
     var root: IndexNode
     var pasts: KeyIndexTable

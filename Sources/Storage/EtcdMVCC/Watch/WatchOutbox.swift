@@ -21,7 +21,9 @@ package final class WatchOutbox: Sendable {
     private let state = Locked(State())
     private let requests = Atomic<Int>(0)
     private let requestBytes = Atomic<Int>(0)
-    /// Whether the event loop waits until the hub has taken requests.
+    /// Whether the event loop waits until the hub has taken requests. The loop sets it and then
+    /// reads `requests`; the hub lowers `requests` and then reads it. So at least one of the two
+    /// sees the change of the other.
     private let awaitsRoom = Atomic<Bool>(false)
 
     private struct State {
