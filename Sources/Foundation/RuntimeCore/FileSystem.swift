@@ -73,8 +73,8 @@ package protocol File: AnyObject {
     /// Makes the content and the length of the file durable (fsync). After a failure, the caller
     /// must stop using the file.
     func sync() throws(FileError)
-    /// Drops the first `count` bytes from the page cache, so that later reads return what the
-    /// device has, or will have after the next `sync`. It has no effect on pages that are mapped.
+    /// Drops at least the first `count` bytes from the page cache, so that later reads return what
+    /// the device has, or will have after the next `sync`. It has no effect on mapped pages.
     ///
     /// This is needed after a failed fsync: Linux keeps the data in its cache and considers it
     /// written. Even another process would read it, although no later fsync stores it.

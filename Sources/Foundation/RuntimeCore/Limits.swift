@@ -126,9 +126,9 @@ package enum Limits {
     /// Free space in the database file that is not returned to the file system, because the next
     /// commits would need it again.
     package static let databaseFreeBytesMax = 16 << 20
-    /// The most pages that one commit moves so that the database file can shrink, and the pause
+    /// The most bytes that one commit moves so that the database file can shrink, and the pause
     /// between such commits. Together they add 1 MiB of disk writes per second.
-    package static let movedPagesMax = 256
+    package static let movedBytesMax = 1 << 20
     package static let movePauseMilliseconds: UInt64 = 1_000
     /// The most queued bcrypt hashes and comparisons. Each takes nearly 0.1 s; the limit is about
     /// what two processors complete before the requests time out.

@@ -205,8 +205,13 @@ private final class PosixFile: File {
     }
 
     func discardCache(count: Int) {
+        // Linux caches files in groups of pages (folios), and drops only whole ones. The largest is
+        // a huge page, but at most 2048 pages: 2 MiB with pages of 4 KiB, and 128 MiB with 64 KiB.
+        let page = Int(getpagesize())
+        let folio = page * min(page / 8, 2_048)
+        let end = (min(count, .max - folio) + folio - 1) / folio * folio
         // Fails only for files that have no cache, such as pipes.
-        _ = posix_fadvise(descriptor.rawValue, 0, count, POSIX_FADV_DONTNEED)
+        _ = posix_fadvise(descriptor.rawValue, 0, end, POSIX_FADV_DONTNEED)
     }
 
     func startWriting(from offset: Int, count: Int) {
@@ -272,7 +277,8 @@ extension FileDescriptor {
         let direct = Glibc.open("/proc/self/fd/\(rawValue)", O_RDONLY | O_CLOEXEC | __O_DIRECT)
         guard direct >= 0 else { return nil }
         defer { _ = Glibc.close(direct) }
-        let block = 4_096
+        // Some file systems, such as Btrfs and ZFS, can require alignment to the kernel's pages.
+        let block = Int(getpagesize())
         let skipped = offset % block
         let buffer = UnsafeMutableRawBufferPointer.allocate(
             byteCount: (skipped + count + block - 1) / block * block, alignment: block)

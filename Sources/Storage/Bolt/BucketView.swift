@@ -54,7 +54,7 @@ package struct LookupHint {
 package struct BucketView: Sendable {
     /// `prefetchLeaves` requests only the first page of a larger leaf, because the wanted record
     /// may be a small one beside a value of a megabyte.
-    private static let prefetchedLeafPagesMax = 32
+    private static let prefetchedLeafBytesMax = 128 << 10
 
     package let transaction: ReadTransaction
     let root: BucketRoot
@@ -108,7 +108,7 @@ package struct BucketView: Sendable {
         return hint.isVerified
     }
 
-    /// Starts to read the leaves of `keys` from the disk, and returns their size in pages. It waits
+    /// Starts to read the leaves of `keys` from the disk, and returns their size in bytes. It waits
     /// only for branches and for the first pages of the leaves, which it requests together.
     ///
     /// Nothing is verified here. A corrupted page is skipped, and reported by its reader.
@@ -130,11 +130,11 @@ package struct BucketView: Sendable {
         if leaves.count > 1 { transaction.prefetch(leaves) }
         var total = 0
         for leaf in leaves {
-            let length = (space.unverifiedPage(leaf)?.extent ?? 0) / space.pageSize
-            if (2...Self.prefetchedLeafPagesMax).contains(length) {
-                transaction.prefetch(CollectionOfOne(leaf), length: length)
+            let bytes = space.unverifiedPage(leaf)?.extent ?? 0
+            if bytes > ReadTransaction.faultBytes, bytes <= Self.prefetchedLeafBytesMax {
+                transaction.prefetch(CollectionOfOne(leaf), length: bytes / space.pageSize)
             }
-            total += length
+            total += bytes
         }
         return total
     }

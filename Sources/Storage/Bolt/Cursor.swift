@@ -17,10 +17,10 @@ package struct Cursor: Sendable {
         let count: Int
     }
 
-    /// The maximum number of pages that an iteration reads ahead: in total, and for a single leaf.
+    /// The maximum number of bytes that an iteration reads ahead: in total, and for a single leaf.
     /// The second limit exists because the size of a leaf is only an estimate.
-    private static let readAheadPages = 256
-    private static let readAheadLeafPages = 32
+    private static let readAheadBytes = 1 << 20
+    private static let readAheadLeafBytes = 128 << 10
     /// An iteration begins to read ahead only after this many leaves.
     private static let shortScanLeaves = 8
 
@@ -38,8 +38,8 @@ package struct Cursor: Sendable {
     private var valueCount = 0
     /// How many more leaves the cursor enters before it reads ahead.
     private var leavesUntilReadAhead = Cursor.shortScanLeaves
-    /// How many pages of each leaf the cursor has last read ahead.
-    private var requestedPages = 1
+    /// How many bytes of each leaf the cursor has last read ahead.
+    private var requestedBytes = ReadTransaction.faultBytes
     /// Whether the current element is a bucket and not a value.
     package private(set) var isBucket = false
 
@@ -150,7 +150,7 @@ package struct Cursor: Sendable {
             steps.append(Step(page: step.page, index: child, count: step.count))
             let number = branch.child(child)
             let reference = branch.reference(child)
-            guard let page = bucket.transaction.wholePage(reference, requested: requestedPages)
+            guard let page = bucket.transaction.wholePage(reference, requestedBytes: requestedBytes)
             else {
                 return fail(number)
             }
@@ -171,10 +171,11 @@ package struct Cursor: Sendable {
         let space = bucket.transaction.space
         guard let step = steps.last, let branch = space.unverifiedPage(step.page) else { return }
         // A branch does not record the sizes of its leaves, so allow for somewhat larger ones.
-        requestedPages = min(leafExtent / space.pageSize * 3 / 2, Cursor.readAheadLeafPages)
+        let pages = min(leafExtent * 3 / 2, Cursor.readAheadLeafBytes) / space.pageSize
+        requestedBytes = pages * space.pageSize
         let next = (0..<branch.count).dropFirst(step.index + 1).prefix(
-            Cursor.readAheadPages / requestedPages)
-        bucket.transaction.prefetch(next.lazy.map { branch.child($0) }, length: requestedPages)
+            Cursor.readAheadBytes / requestedBytes)
+        bucket.transaction.prefetch(next.lazy.map { branch.child($0) }, length: pages)
         leavesUntilReadAhead = max(1, next.count)
     }
 

@@ -4,8 +4,9 @@ package import RuntimeCore
 
 /// How a database is opened.
 package struct BoltOptions: Sendable {
-    /// The page size of a new file; an existing one keeps its own.
-    package var pageSize = 4096
+    /// The page size of a new file; an existing one keeps its own. Unlike in bbolt, the default
+    /// does not depend on the host (StorageEngine.md, "Page sizes").
+    package var pageSize: Int
     /// The address space reserved for the file. A larger file gets a new mapping.
     package var mappingBytes = 64 << 30
     package var permissions: UInt32 = 0o600
@@ -15,7 +16,7 @@ package struct BoltOptions: Sendable {
     /// corruption.
     package var readsAllHeaders = false
 
-    package init() {}
+    package init(pageSize: Int = 4_096) { self.pageSize = pageSize }
 }
 
 /// A database file in bbolt's format, opened by its only writer.
@@ -110,8 +111,8 @@ package final class Database {
     }
 
     /// The number of bytes at the beginning of the file that `open` drops from the page cache. It
-    /// covers both meta pages, and the whole of the largest unit in which Linux may cache them.
-    private static let metaCacheBytes = 2 << 20
+    /// covers both meta pages, whatever their size.
+    private static let metaCacheBytes = 2 * Format.pageSizes.upperBound
 
     private static func open(_ file: any File, path: String, options: BoltOptions)
         throws(BoltError) -> Database

@@ -7,6 +7,10 @@ import RuntimeCore
 /// key, not a page. So each step can use the latest state, and the pass does not prevent the reuse
 /// of pages.
 package struct PageScrub: Sendable {
+    /// The maximum size of adjacent leaves that are read together. With pages of 64 KiB, the leaves
+    /// of one branch can have 100 MB.
+    private static let adjacentBytesMax = 1 << 20
+
     /// The bytes that all steps have read.
     package private(set) var bytes = 0
     package private(set) var isComplete = false
@@ -99,6 +103,7 @@ package struct PageScrub: Sendable {
     private mutating func verifyAdjacentLeaves(
         _ pages: ArraySlice<PageReference>, _ state: ReadTransaction
     ) throws(BoltError) -> Int {
+        let pages = pages.prefix(Self.adjacentBytesMax / state.pageSize)
         let count = 1 + zip(pages, pages.dropFirst()).prefix { $0.number &+ 1 == $1.number }.count
         guard count > 1, let first = pages.first else { return 0 }
         let content = try state.bytes(

@@ -31,8 +31,8 @@ extension Backend {
             // The snapshot is taken only when the search runs, because it keeps pages from being
             // reused.
             let snapshot = views.view().snapshot
-            return PageMoves(
-                pages: snapshot.findTail(from: target, count: Limits.movedPagesMax))
+            let count = Limits.movedBytesMax / snapshot.pageSize
+            return PageMoves(pages: snapshot.findTail(from: target, count: count))
         }
     }
 

@@ -145,8 +145,11 @@ package final class DefragmentJob: Sendable {
     }
 
     private func makeCopy(of source: ReadTransaction) throws(BackendError) -> DatabaseBox {
+        // With another page size, the same records can need nearly twice the space, and exceed the
+        // quota.
+        let options = BoltOptions(pageSize: source.pageSize)
         let copy = try withDatabaseErrors { () throws(BoltError) in
-            try Database.open(path: temporaryPath, in: fileSystem)
+            try Database.open(path: temporaryPath, in: fileSystem, options: options)
         }
         do throws(BackendError) {
             for name in source.bucketNames { try copyBucket(name, of: source, into: copy) }

@@ -58,7 +58,7 @@ package final class ReadView: Sendable {
     }
 
     /// Starts to read the committed values of `keys` from the disk, all at the same time. Returns
-    /// the number of pages that hold them, which a commit that deletes them has to read.
+    /// the bytes of the pages that hold them, which a commit that deletes them has to read.
     package func prefetch(_ bucket: Bucket, keys: [Bytes]) -> Int {
         buckets[bucket.number]?.prefetchLeaves(of: keys) ?? 0
     }

@@ -4,7 +4,8 @@ import EtcdBackend
 import RuntimeCore
 
 extension MVCCStore {
-    /// The pages that a step may read for each record of its limit.
+    /// The pages that a step may read for each record of its limit. All counts of pages in this
+    /// file are those of `wholePages`, which do not depend on the page size of the database.
     private static let leafPagesPerRecord = 2
     /// The further pages that a step may read for each page that clients have written. A leaf holds
     /// up to four large records, and all are read to delete one.
@@ -121,7 +122,7 @@ extension MVCCStore {
         while current.records.count > 0, keys.count < limit, pages / Self.leafPagesPerRecord < limit
         {
             let next = current.records.take(min(RevisionView.prefetchedRecords, limit - keys.count))
-            pages += view.prefetch(StoreBuckets.key, keys: next.map(\.bytes))
+            pages += Self.wholePages(in: view.prefetch(StoreBuckets.key, keys: next.map(\.bytes)))
             keys += next
         }
         return keys

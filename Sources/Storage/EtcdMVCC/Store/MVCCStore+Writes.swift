@@ -59,8 +59,9 @@ extension MVCCStore {
             budget: ResponseBudget(bytesMax: maxResponseBytes))
     }
 
-    /// Returns how many pages of the usual size a record fills, which is 0 for a small record.
-    static func wholePages(in recordBytes: Int) -> Int { recordBytes / 4_096 }
+    /// Returns how many pages of 4 KiB the bytes fill, which is 0 for a small record. This is a
+    /// measure of work, so it does not depend on the page size of the database.
+    static func wholePages(in bytes: Int) -> Int { bytes / 4_096 }
 
     /// Makes the changes of a request visible to readers.
     ///

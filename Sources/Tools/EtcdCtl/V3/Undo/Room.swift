@@ -29,6 +29,8 @@ struct Room: Sendable {
     /// The timeout of each request. It is short, so that a member that is down does not delay the
     /// command.
     private static let timeout = TimeAmount.seconds(2)
+    /// The usual page size. Members do not report theirs, and with larger pages some records need
+    /// twice the estimate. That still fits, because a `portion` is a quarter of the free space.
     private static let pageBytes = 4_096
     /// The bytes of a page that hold records. bbolt fills pages to 90 % when it appends new
     /// revisions.
