@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Asks Debian's archive about the packages in the program and in the image.
 
-Usage: scripts/debian_archive.py COMMAND
+Usage: scripts/debian_archive.py COMMAND [ARCHITECTURE]
   pin                 pins the base of the image to the newest versions
   download DIRECTORY  downloads the pinned packages
   check PROGRAM       fails if a library of the program or a pinned package has an update
 
+  ARCHITECTURE        amd64 or arm64; that of this machine without it
   DEBIAN_SOURCES      a sources.list, as for a mirror; packaging/image/sources.list without it
   IMAGE_PINS          the pinned packages; packaging/image/base-packages.txt without it
 """
@@ -33,7 +34,7 @@ DATA = ["ca-certificates"]
 class Archive:
     """apt with fresh lists of its own. The machine's lists may be old, or lack the security updates."""
 
-    def __init__(self, directory):
+    def __init__(self, directory, architecture):
         for folder in ("lists/partial", "empty"):
             (directory / folder).mkdir(parents=True)
         settings = {
@@ -42,6 +43,8 @@ class Archive:
             "Dir::State": directory, "Dir::State::status": os.devnull, "Dir::Cache": directory,
             "Dir::Cache::pkgcache": "pkgcache.bin", "APT::Default-Release": "",
             "APT::Install-Recommends": "false", "Acquire::Languages": "none"}
+        if architecture:
+            settings |= {"APT::Architecture": architecture, "APT::Architectures": architecture}
         # The machine's other settings, such as a proxy, stay in force.
         self.settings = directory / "apt.conf"
         self.settings.write_text(
@@ -93,8 +96,11 @@ def download(archive, directory):
 def check(archive, program):
     """Every update counts, because Debian also publishes security fixes in point releases."""
     linked = [each for each in libraries.of_program(program) if each.package_url.startswith("pkg:deb/")]
-    if not linked or not all(f"&distro={DISTRIBUTION}&" in each.package_url for each in linked):
-        sys.exit(f"cannot look for updates of the libraries in {program}: build it on {DISTRIBUTION}")
+    origins = {re.search(r"&distro=([^&]+)", each.package_url)[1] for each in linked}
+    if origins != {DISTRIBUTION}:
+        sys.exit(f"{program} has the libraries of {' and '.join(sorted(origins)) or 'an unknown system'}, and a "
+                 f"release can look for security updates only in {DISTRIBUTION}. Build it there with "
+                 "scripts/build.sh, on a machine of its architecture, or pack it with scripts/package.sh.")
     report = []
     if updates := archive.updates({each.name: each.version for each in linked}):
         report += ["libraries in the program have updates; install them, and build it again:", *updates]
@@ -105,13 +111,15 @@ def check(archive, program):
 
 
 if __name__ == "__main__":
+    command = sys.argv[1:]
+    chosen = command.pop() if sys.argv[-1] in ("amd64", "arm64") else None
     with tempfile.TemporaryDirectory() as lists:
-        match sys.argv[1:]:
+        match command:
             case ["pin"]:
-                pin(Archive(Path(lists)))
+                pin(Archive(Path(lists), chosen))
             case ["download", destination]:
-                download(Archive(Path(lists)), destination)
+                download(Archive(Path(lists), chosen), destination)
             case ["check", path]:
-                check(Archive(Path(lists)), path)
+                check(Archive(Path(lists), chosen), path)
             case _:
                 sys.exit(__doc__)

@@ -37,7 +37,7 @@ read_settings() {
 make_base() {
     local root=$1 folder package
     mkdir -p "$work/packages" "$root/var/lib/dpkg"
-    scripts/debian_archive.py download "$work/packages"
+    scripts/debian_archive.py download "$work/packages" "$architecture"
     for folder in bin lib lib64 sbin; do
         mkdir -p "$root/usr/$folder"
         ln -s "usr/$folder" "$root/$folder"
@@ -103,6 +103,7 @@ if [ "$labelled" != "$version" ]; then
     exit 1
 fi
 
+architecture=$(scripts/architecture.sh "$tree/etcd-swift")
 layout=$work/layout
 mkdir -p "$layout/blobs/sha256"
 contents=() layers=()
@@ -114,7 +115,6 @@ for layer in base program; do
     layers+=("$(add_blob "$work/layer.gz" layer.v1.tar+gzip)")
 done
 
-architecture=$("$tree/etcd-swift" --version | sed -n 's|^Go OS/Arch: linux/||p')
 jq --arg architecture "$architecture" --argjson released "$released" '
     ($released | todate) as $created
     | {$created, $architecture, os: "linux", config: .,

@@ -1,12 +1,13 @@
 #!/bin/bash
 # Builds a package of the program, its unit, settings, manual page and completions.
 # Usage: scripts/package.sh deb|rpm|tarball|etcd-tarball|image
-#   ETCD_SWIFT_BINARY    a program of scripts/build.sh, which is packed as it is; built without it
+#   ETCD_SWIFT_BINARY    a program of scripts/build.sh or cross.sh, packed as it is; built without it
 #   ETCD_SWIFT_PACKAGES  where packages go; .build/packages without it
 #   PACKAGE_REVISION     the packaging's own number behind the version; 1 without it
 #   PACKAGE_FAST=1       for tests: compresses quickly instead of tightly
 # "etcd-tarball" is the tarball under the names of etcd's release, etcd-vX-linux-ARCH. For the base of
 # the image, see scripts/debian_archive.py. Every kind also leaves symbols/BUILD-ID.debug.
+# A package has the architecture of its program, whichever machine packs it.
 [ -n "${BASH:-}" ] || exec bash "$0" "$@"
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -33,6 +34,14 @@ mkdir -p "$output"
 output=$(realpath "$output")
 
 ETCD_SWIFT_BINARY=${ETCD_SWIFT_BINARY:-$(scripts/build.sh)}
+architecture=$(scripts/architecture.sh "$ETCD_SWIFT_BINARY")
+# The name of the architecture for RPM and binutils.
+case $architecture in
+amd64) processor=x86_64 ;;
+arm64) processor=aarch64 ;;
+esac
+objcopy=$processor-linux-gnu-objcopy
+command -v "$objcopy" >/dev/null || scripts/install.sh "binutils-${processor/_/-}-linux-gnu"
 
 version=$(sed -n 's/.*static let own = "\(.*\)"/\1/p' Sources/Foundation/EtcdConfig/*/ProgramVersion.swift)
 revision=${PACKAGE_REVISION:-1}
@@ -59,7 +68,7 @@ if [ ! -e "$symbols" ]; then
     mkdir -p "$output/symbols"
     form=zlib
     [ -z "${PACKAGE_FAST:-}" ] || form=none
-    objcopy --compress-debug-sections=$form "$ETCD_SWIFT_BINARY.debug" "$symbols.$$"
+    "$objcopy" --compress-debug-sections=$form "$ETCD_SWIFT_BINARY.debug" "$symbols.$$"
     mv "$symbols.$$" "$symbols"
 fi
 
@@ -88,7 +97,7 @@ scripts/sbom.py "$ETCD_SWIFT_BINARY" "$version" >"$tree/doc/sbom.cdx.json"
 chmod -R u=rwX,go=rX "$tree"
 chmod 755 "$tree"/{etcd-swift,harden,migrate}
 
-platform=linux-$(dpkg --print-architecture)
+platform=linux-$architecture
 name=etcd-swift-$version-$platform
 case $kind in
 image)
@@ -129,7 +138,7 @@ deb)
     log=$work/log
     if ! (cd "$work/package" && DEB_COMPRESSION=$compression \
         DEB_BUILD_OPTIONS="nocheck noautodbgsym" \
-        dpkg-buildpackage -b -us -uc -d) >"$log" 2>&1; then
+        dpkg-buildpackage -b -us -uc -d --host-arch "$architecture") >"$log" 2>&1; then
         cat "$log" >&2
         exit 1
     fi
@@ -145,7 +154,7 @@ rpm)
     if ! rpmbuild -bb --define "_topdir $work/rpmbuild" --define "_sourcedir $tree" \
         --define "_rpmdir $work/out" --define "package_version $version" \
         --define "package_revision $revision" --define "_binary_payload $compression" \
-        packaging/rpm/etcd-swift.spec >"$log" 2>&1; then
+        --target "$processor-linux" packaging/rpm/etcd-swift.spec >"$log" 2>&1; then
         cat "$log" >&2
         exit 1
     fi

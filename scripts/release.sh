@@ -1,7 +1,8 @@
 #!/bin/bash
-# Makes all files of a release in a new directory, and prints its path. The directory appears only
-# when it is complete. Fails if Debian has an update of a library in the program or of a package in
-# the image, or if the program has other Swift packages than those of packaging/tested-versions.txt.
+# Makes all files of a release for the program's architecture in a new directory, and prints its path.
+# The directory appears only when it is complete. Fails if the program's libraries are not those of
+# Debian 12, if Debian has an update of one of them or of a package in the image, or if the program has
+# other Swift packages than those of packaging/tested-versions.txt.
 # Usage: scripts/release.sh [DIRECTORY]    (.build/releases/VERSION without it)
 #   RELEASE_KEY    a secret key of GnuPG, which signs SHA256SUMS and the RPM; no signatures without it
 # The variables of scripts/package.sh apply, too.
@@ -24,8 +25,9 @@ if [ -z "$ETCD_SWIFT_BINARY" ]; then
     ETCD_SWIFT_BINARY=$(scripts/build.sh)
 fi
 export ETCD_SWIFT_BINARY
+architecture=$(scripts/architecture.sh "$ETCD_SWIFT_BINARY")
 scripts/versions.sh check "$ETCD_SWIFT_BINARY"
-scripts/debian_archive.py check "$ETCD_SWIFT_BINARY"
+scripts/debian_archive.py check "$ETCD_SWIFT_BINARY" "$architecture"
 
 mkdir -p "$(dirname "$release")"
 work=$(mktemp -d "$release.XXXXXX")
@@ -35,8 +37,7 @@ for kind in image deb rpm tarball etcd-tarball; do
     echo "packing the $kind" >&2
     ETCD_SWIFT_PACKAGES=$files scripts/package.sh "$kind" >/dev/null
 done
-scripts/sbom.py "$ETCD_SWIFT_BINARY" "$version" \
-    >"$files/etcd-swift-$version-linux-$(dpkg --print-architecture).cdx.json"
+scripts/sbom.py "$ETCD_SWIFT_BINARY" "$version" >"$files/etcd-swift-$version-linux-$architecture.cdx.json"
 tar -cz -C packaging --owner=0 --group=0 --sort=name --transform 's/^chart/etcd-swift/' \
     -f "$files/etcd-swift-$version.tgz" chart
 
