@@ -8,7 +8,11 @@ permissions:
   contents: read
 jobs:
   test:
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     # The tests create namespaces, and mount overlays in /tmp.
     container: { image: "swift:6.3-bookworm", options: --privileged --init --volume /tmp }
@@ -17,6 +21,6 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/etcd-swift
-          key: objects-${{ hashFiles('Package.swift') }}
-          restore-keys: objects-
+          key: objects-${{ runner.arch }}-${{ hashFiles('Package.swift') }}
+          restore-keys: objects-${{ runner.arch }}-
       - run: bash .ci/run

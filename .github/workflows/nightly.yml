@@ -12,7 +12,8 @@ jobs:
       fail-fast: false
       matrix:
         command: [scripts/test.sh all, scripts/soak.sh 120]
-    runs-on: ubuntu-24.04
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 300
     container: { image: "swift:6.3-bookworm", options: --privileged --init --volume /tmp }
     steps:
@@ -21,7 +22,7 @@ jobs:
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: findings-${{ strategy.job-index }}
+          name: findings-${{ runner.arch }}-${{ strategy.job-index }}
           include-hidden-files: true
           if-no-files-found: ignore
           path: |

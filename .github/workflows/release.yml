@@ -7,7 +7,11 @@ permissions:
   contents: read
 jobs:
   build:
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
     container: { image: "swift:6.3-bookworm", options: --privileged --init --volume /tmp }
     steps:
@@ -20,7 +24,7 @@ jobs:
       # The directory has the program's version, so another tag finds no files.
       - run: mv ".build/releases/${GITHUB_REF_NAME#v}" /tmp/release
       - uses: actions/upload-artifact@v4
-        with: { name: release, path: /tmp/release }
+        with: { name: "release-${{ runner.arch }}", path: /tmp/release }
   draft:
     needs: build
     runs-on: ubuntu-24.04
@@ -28,7 +32,16 @@ jobs:
       contents: write
     steps:
       - uses: actions/download-artifact@v5
-        with: { name: release }
-      - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --notes "" ./*
+        with: { pattern: release-* }
+      # Each architecture brings its own checksums, and its own archive of the same chart.
+      - run: |
+          mkdir files
+          for part in release-X64 release-ARM64; do
+            (cd "$part" && sha256sum --check SHA256SUMS && rm SHA256SUMS && mv -- * ../files/)
+          done
+          (cd files && sha256sum -- *) >SHA256SUMS
+      - run: >-
+          gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --notes ""
+          files/* SHA256SUMS
         env:
           GH_TOKEN: ${{ github.token }}
