@@ -490,6 +490,8 @@ def test_gateway_refusals(words, reference):
     """The exit codes of etcd, and its words."""
     done = [run([program, "gateway", "start", *words]) for program in (REFERENCE, OURS)]
     assert [each.returncode for each in done] == [1, 1], done[1].stderr
+    # On arm64, etcd 3.4 begins with a warning.
+    done[0].stderr = re.sub(r".* etcd on unsupported platform .*\n", "", done[0].stderr)
     texts = [(each.stderr + each.stdout).strip().splitlines()[0] for each in done]
     assert texts[1].startswith(texts[0].rstrip()) or re.sub(r": time:.*", "", texts[0]) in texts[1]
 

@@ -16,8 +16,10 @@ import harness
 MANUAL = harness.ROOT / "packaging/manual"
 ENGLISH_PAGES = sorted(page for page in MANUAL.rglob("*.md") if not page.name.endswith(".zh.md"))
 FENCED = re.compile(r"^(?:<!-- (runbook|example|output) ([\w-]+)[^>]*-->\n+)?```(\w*)\n(.*?)^```$", re.S | re.M)
-# What differs from run to run: ids and hashes, durations and sizes, other numbers, and the padding of tables.
-VARYING = [(r"\b(?=[a-f]*\d)[0-9a-f]{6,}\b|\b[a-f]{6,16}\b", "0"), (r"\d+(\.\d+)? ?([nµm]?s|[kKMG]?i?B)\b", "0"),
+# What differs from run to run: the architecture, ids and hashes, durations and sizes, other numbers, and the
+# padding of tables.
+VARYING = [("linux/arm64", "linux/amd64"),
+           (r"\b(?=[a-f]*\d)[0-9a-f]{6,}\b|\b[a-f]{6,16}\b", "0"), (r"\d+(\.\d+)? ?([nµm]?s|[kKMG]?i?B)\b", "0"),
            (r"\d+(\.\d+)*(e\+\d+)?", "0"), (r"([-─ \t])\1+", r"\1"), (r"\s+", " ")]
 
 

@@ -5,6 +5,7 @@ directories with etcd and its tools; 3.4 and 3.5 are those of v3_reference.py.""
 import dataclasses
 import itertools
 import os
+import platform
 import subprocess
 import threading
 
@@ -40,6 +41,9 @@ class Release:
 
     @property
     def environment(self):
+        # Without the variable, this release exits at once. Debian's 3.4 only warns.
+        if self.name == "3.3" and platform.machine() == "aarch64":
+            return {"ETCD_UNSUPPORTED_ARCH": "arm64"}
         return {"ETCD_EMULATED_VERSION": self.emulated} if self.emulated else {}
 
     def run_by(self, member):
