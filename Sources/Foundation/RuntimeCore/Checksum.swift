@@ -34,7 +34,7 @@ package enum CRC32C {
     }
 
     package static func extend(_ crc: UInt32, with buffer: UnsafeRawBufferPointer) -> UInt32 {
-        #if arch(x86_64)
+        #if arch(x86_64) || arch(arm64)
             if Instruction.isSupported { return ~Instruction.advance(~crc, over: buffer) }
         #endif
         return extendByTables(crc, with: buffer)
@@ -68,7 +68,7 @@ package enum CRC32C {
     }
 }
 
-#if arch(x86_64)
+#if arch(x86_64) || arch(arm64)
     /// Computes CRC-32C with the processor's instruction. It works on the raw CRC register, without
     /// the initial and final xor.
     private enum Instruction {
