@@ -46,7 +46,7 @@ package enum ServiceRecords {
         let length = resolver_ask(
             name, Int32(ns_t_srv.rawValue), &response, Int32(response.count), &failure, &server)
         if length < 0 {
-            let place = server.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
+            let place = server.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }
             let requested = place.isEmpty ? "" : " on \(String(decoding: place, as: UTF8.self)):53"
             throw DiscoveryError("lookup \(name)\(requested): \(reason(failure))")
         }
@@ -78,7 +78,8 @@ package enum ServiceRecords {
             if kind < 0 { break }
             if kind == 0 { continue }
             var name = String(
-                decoding: target.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+                decoding: target.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) },
+                as: UTF8.self)
             if name.hasSuffix(".") { name.removeLast() }
             records.append(
                 ServiceRecord(

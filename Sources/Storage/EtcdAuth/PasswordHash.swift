@@ -80,7 +80,7 @@ package enum PasswordHash {
     private static func setting(cost: Int, salt: [UInt8]?) -> String? {
         var output = [CChar](repeating: 0, count: Int(CRYPT_GENSALT_OUTPUT_SIZE))
         let prefix = "$2a$"
-        let bytes = salt?.map { CChar(bitPattern: $0) } ?? []
+        let bytes = salt?.map { CChar(truncatingIfNeeded: $0) } ?? []
         let result = output.withUnsafeMutableBufferPointer { target in
             bytes.withUnsafeBufferPointer { source in
                 crypt_gensalt_rn(
@@ -100,7 +100,7 @@ package enum PasswordHash {
         guard setting.hasPrefix("$2"), !password.array.contains(0) else { return nil }
         let data = UnsafeMutablePointer<crypt_data>.allocate(capacity: 1)
         let bytes = UnsafeMutableRawBufferPointer(start: data, count: MemoryLayout<crypt_data>.size)
-        var phrase = password.array.map { CChar(bitPattern: $0) } + [0]
+        var phrase = password.array.map { CChar(truncatingIfNeeded: $0) } + [0]
         defer {
             // Both contain traces of the password.
             bytes.initializeMemory(as: UInt8.self, repeating: 0)

@@ -58,7 +58,7 @@ enum ArgumentText {
             CommandLine.unsafeArgv[position].map { argument in
                 text(
                     UnsafeBufferPointer(start: argument, count: strlen(argument))
-                        .map { UInt8(bitPattern: $0) })
+                        .map { UInt8(truncatingIfNeeded: $0) })
             }
         }
     }

@@ -126,7 +126,7 @@ package struct ConfigURL: Sendable, Hashable, Comparable, CustomStringConvertibl
             return host
         }
         let shortest = String(
-            decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+            decoding: text.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
         let isMapped = shortest.hasPrefix("::ffff:") && shortest.contains(".")
         return isMapped ? String(shortest.dropFirst(7)) : shortest
     }

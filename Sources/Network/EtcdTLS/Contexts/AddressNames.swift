@@ -40,7 +40,7 @@ enum AddressNames {
             let kind = resolver_ptr(response, length, number, &name)
             if kind < 0 { break }
             if kind > 0 {
-                let text = name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
+                let text = name.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }
                 names.append(String(decoding: text, as: UTF8.self))
             }
             number += 1
