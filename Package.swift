@@ -430,7 +430,7 @@ folder(
     "Tests/Storage",
     [
         tests("BoltTests", ["Bolt", "RuntimeCore", "RuntimePosix"], exclude: ["testdata"]),
-        tests("EtcdBackendTests", ["EtcdBackend", "RuntimeCore", "RuntimePosix"]),
+        tests("EtcdBackendTests", ["Bolt", "EtcdBackend", "RuntimeCore", "RuntimePosix"]),
         tests(
             "EtcdWALTests",
             ["EtcdWAL", "EtcdProto", "Raft", "RuntimeCore", "RuntimePosix"],
@@ -438,8 +438,8 @@ folder(
         tests(
             "EtcdMVCCTests",
             [
-                "EtcdBackend", "EtcdMVCC", "EtcdProto", "JSON", "RuntimeCore", "RuntimePosix",
-                "Scenario",
+                "Bolt", "EtcdBackend", "EtcdMVCC", "EtcdProto", "JSON", "RuntimeCore",
+                "RuntimePosix", "Scenario",
             ],
             exclude: ["testdata"]),
         tests(

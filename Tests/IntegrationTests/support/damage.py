@@ -48,6 +48,12 @@ def flip(member, part, text):
             os.fsync(file.fileno())
 
 
+def page_size(member):
+    """Reads the page size of the database from its first meta page. etcd takes that of the host."""
+    with open(paths(member, "database")[0], "rb") as file:
+        return struct.unpack_from("<I", file.read(28), 24)[0]
+
+
 def destroy_database(member):
     with open(paths(member, "database")[0], "r+b") as file:
         file.write(b"\xff" * 8192)

@@ -76,7 +76,8 @@ import Testing
     }
 
     @Test(
-        "without its newest meta page the database has the previous state", arguments: [1024, 4096])
+        "without its newest meta page the database has the previous state",
+        arguments: [1024, 65_536])
     func lostMeta(pageSize: Int) throws {
         let run = try Run(seed: 3, pageSize: pageSize)
         for number in 0..<12 {

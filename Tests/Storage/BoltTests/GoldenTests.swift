@@ -11,7 +11,7 @@ import Testing
 @Suite(.oneAtATime) struct GoldenTests {
     static let directory = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "testdata")
-    static let names = ["etcd-3.4", "etcd-3.5", "bbolt-4096", "bbolt-8192"]
+    static let names = ["etcd-3.4", "etcd-3.5", "bbolt-4096", "bbolt-8192", "bbolt-65536"]
 
     /// bbolt's report on a file.
     struct Status: Decodable {
@@ -21,7 +21,10 @@ import Testing
     }
 
     static func content(_ name: String) throws -> [UInt8] {
-        [UInt8](try Data(contentsOf: directory.appending(path: name + ".db")))
+        if let packed = try? Data(contentsOf: directory.appending(path: name + ".db.gz")) {
+            return try Gzip.decompressed(Bytes([UInt8](packed)), bytesMax: 1 << 20)
+        }
+        return [UInt8](try Data(contentsOf: directory.appending(path: name + ".db")))
     }
 
     static func status(_ name: String) throws -> Status {
@@ -64,7 +67,7 @@ import Testing
 
     @Test(
         "each page belongs to a tree or the stored free list, or is free",
-        arguments: ["bbolt-4096", "bbolt-8192"])
+        arguments: ["bbolt-4096", "bbolt-8192", "bbolt-65536"])
     func freeLists(name: String) throws {
         let database = try GoldenTests.open(name)
         let list = try #require(database.storedList)
@@ -165,8 +168,7 @@ import Testing
         let directory = TemporaryDirectory()
         let path = directory.path + "/db"
         var changes = Changes(seed: seed)
-        var options = BoltOptions()
-        options.pageSize = seed % 2 == 0 ? 1024 : 4096
+        let options = BoltOptions(pageSize: [1_024, 4_096, 16_384, 65_536][Int(seed % 4)])
         for round in 0..<6 {
             let database = try Database.open(path: path, in: PosixFileSystem(), options: options)
             #expect(database.check() == [])

@@ -20,7 +20,7 @@ import Testing
 
         init(seed: UInt64) throws {
             changes = Changes(seed: seed)
-            options.pageSize = [1024, 4096][changes.random.below(2)]
+            options.pageSize = [1_024, 4_096, 16_384, 65_536][Int(seed % 4)]
             // Small enough that the file outgrows its mapping.
             options.mappingBytes = 64 << 10
             database = try Database.open(path: path, in: disk, options: options)

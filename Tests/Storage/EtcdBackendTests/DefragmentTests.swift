@@ -1,5 +1,6 @@
 //  Defragmentation during reads and writes, and the replacement of the file.
 
+import Bolt
 import RuntimeCore
 import RuntimePosix
 import TestSupport
@@ -26,6 +27,25 @@ struct DefragmentTests {
 
     private var names: [String] {
         get throws { try files.list(directory.path) }
+    }
+
+    @Test("a file with large pages keeps them, and so does not grow")
+    func largePages() throws {
+        let options = BoltOptions(pageSize: 65_536)
+        try Database.open(path: "\(directory.path)/db", in: files, options: options).close()
+        let backend = try openBackend(directory)
+        // Two such records would need two pages of 4 KiB.
+        let value = Bytes([UInt8](repeating: 1, count: 2_100))
+        for number in 1...500 {
+            backend.put(TestBuckets.key, key: revisionKey(number), value: value)
+        }
+        try backend.commit()
+        let before = backend.views.inUseBytes
+        let job = try backend.beginDefragment()
+        job.run()
+        try backend.finishDefragment(job)
+        #expect(backend.views.inUseBytes <= before)
+        #expect(backend.views.view().snapshot.pageSize == options.pageSize)
     }
 
     @Test("the file shrinks and keeps its content, with the writes during the copy")

@@ -1,5 +1,6 @@
 //  The file shrinks in steps between commits.
 
+import Bolt
 import RuntimeCore
 import TestSupport
 import Testing
@@ -37,7 +38,7 @@ struct ShrinkingTests {
     private func shrink(_ backend: Backend) throws -> Int {
         var steps = 0
         while steps < 100, let moves = search(backend), backend.move(moves) {
-            #expect(moves.count <= Limits.movedPagesMax)
+            #expect(moves.count * backend.views.view().snapshot.pageSize <= Limits.movedBytesMax)
             let now = Instant(nanoseconds: UInt64(steps) * 1_000_000_000)
             #expect(try !backend.commitIfDue(now: now))
             let due = try #require(backend.nextCommit)
@@ -46,6 +47,25 @@ struct ShrinkingTests {
             steps += 1
         }
         return steps
+    }
+
+    @Test("a step moves no more bytes if the pages are large")
+    func largePages() throws {
+        try Database.open(path: "/db", in: disk, options: BoltOptions(pageSize: 65_536)).close()
+        let backend = try Backend.open(
+            path: "/db", in: disk, buckets: TestBuckets.all,
+            settings: Backend.Settings(freeBytesMax: 0))
+        let value = Bytes([UInt8](repeating: 1, count: 25_000))
+        for number in 1...120 {
+            backend.put(TestBuckets.key, key: revisionKey(number), value: value)
+        }
+        try backend.commit()
+        for number in 1...70 { backend.delete(TestBuckets.key, key: revisionKey(number)) }
+        try backend.commit()
+        let before = backend.views.sizeBytes
+        #expect(try shrink(backend) > 1)
+        #expect(backend.views.sizeBytes < before * 2 / 3)
+        #expect(backend.check() == [])
     }
 
     @Test("an idle backend shrinks to little more than its content, and then stops")

@@ -1,6 +1,7 @@
 //  Records that span several pages: how they are requested from the disk, and how much of them a
 //  step of a compaction or a startup has to read.
 
+import Bolt
 import EtcdBackend
 import EtcdProto
 import RuntimeCore
@@ -99,6 +100,18 @@ struct LargeRecordTests {
         #expect(try requestedValues() == (valueBytes == Self.valueBytes ? records : 0))
         while !store.compactStep(limit: Self.keys) {}
         #expect(store.takeCompactedRecords() == Self.keys - records)
+    }
+
+    @Test("a step of a compaction reads no more bytes if the pages are large")
+    func compactionWithLargePages() throws {
+        try Database.open(path: "/db", in: disk, options: BoltOptions(pageSize: 65_536)).close()
+        let store = try open()
+        for _ in 0..<2 { try fill(store) }
+        try store.beginCompaction(at: store.reader.currentRevision)
+        while store.isCompactingIndex { _ = store.compactStep(limit: Self.keys) }
+        _ = store.compactStep(limit: Self.keys)
+        // The limit allows 800 KiB, and the leaves of each group of 16 records have 512 KiB.
+        #expect(store.takeCompactedRecords() == 32)
     }
 
     @Test("the index is saved after fewer changes if they are large", arguments: [false, true])
