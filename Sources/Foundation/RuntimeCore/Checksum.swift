@@ -104,8 +104,9 @@ package enum CRC32C {
         }
 
         private static func skipLane(_ register: UInt32) -> UInt32 {
-            (0..<4).reduce(0) { sum, byte in
-                sum ^ laneTable[byte * 256 + Int(register >> (byte * 8) & 0xFF)]
+            (0..<4).reduce(0) { (sum: UInt32, place: Int) in
+                let byte = UInt8(truncatingIfNeeded: register >> (place * 8))
+                return sum ^ laneTable[place * 256 + Int(byte)]
             }
         }
     }

@@ -16,8 +16,9 @@ import RuntimeCore
 ///
 /// In the methods of the leader, an `Int` named `member` is a position in `tracker.members`.
 struct Core: ~Copyable {
-    let settings: RaftConfiguration
-    let id: MemberID
+    // Constants. With `let`, Swift 6.2 rejects the call of a mutating method in the initialiser.
+    private(set) var settings: RaftConfiguration
+    private(set) var id: MemberID
     var random: RandomSource
 
     // Persistent state, written through `Ready.hardState`; the commit index is in `log`.

@@ -52,6 +52,9 @@ package struct LogIndex: Hashable, Comparable, Sendable, CustomStringConvertible
 
     package static func - (left: LogIndex, right: Int) -> LogIndex { left + -right }
     /// The number of entries between the two; negative if `right` is later.
+    ///
+    /// Without the attribute, Swift 6.2 takes the literal in `index - 1` for an index.
+    @_disfavoredOverload
     package static func - (left: LogIndex, right: LogIndex) -> Int {
         Int(Int64(left.rawValue) - Int64(right.rawValue))
     }

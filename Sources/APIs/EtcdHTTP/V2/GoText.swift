@@ -11,7 +11,7 @@ enum GoText {
         if abs(value) < 1e-6 || abs(value) >= 1e21 {
             let tail = digits.count > 1 ? "." + text.dropFirst() : ""
             let mark = exponent < 0 ? "e-" : "e+"
-            return sign + text.prefix(1) + tail + mark + String(abs(exponent))
+            return "\(sign)\(text.prefix(1))\(tail)\(mark)\(abs(exponent))"
         }
         if exponent < 0 {
             return sign + "0." + String(repeating: "0", count: -exponent - 1) + text

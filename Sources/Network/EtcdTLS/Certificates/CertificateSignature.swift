@@ -193,5 +193,5 @@ struct SignatureAlgorithm: Sendable, Hashable {
 /// Replaces BoringSSL's check of the key usage at link time (Package.swift). That check rejects
 /// certificates without `digitalSignature` during the handshake and cannot be disabled. Go ignores
 /// the key usage of leaf certificates, and existing clusters have some for `keyEncipherment` only.
-@c(etcd_accept_any_key_usage)
+@_cdecl("etcd_accept_any_key_usage")
 func acceptAnyKeyUsage(_ certificate: UnsafeRawPointer?, _ usage: CInt) -> Bool { true }
