@@ -12,7 +12,10 @@ linked=.build/release/etcd-swift
 # SwiftPM would not link again after an update of a static library of the system.
 rm -f "$linked"
 # A static program with a search path for libraries would crash before its first instruction.
-ETCD_SWIFT_PORTABLE=1 scripts/swift.sh build -c release --product etcd-swift --disable-local-rpath >&2 ||
+options=(--disable-local-rpath)
+# A Cortex-A53, as in the Raspberry Pi 3, computes wrong addresses for a rare sequence of instructions.
+[[ ${ETCD_SWIFT_TARGET:-$(uname -m)} != aarch64* ]] || options+=(-Xlinker --fix-cortex-a53-843419)
+ETCD_SWIFT_PORTABLE=1 scripts/swift.sh build -c release --product etcd-swift "${options[@]}" >&2 ||
     { scripts/versions.sh advise; exit 1; }
 program=$PWD/.build/portable/etcd-swift
 mkdir -p .build/portable
