@@ -1,5 +1,5 @@
 #!/bin/bash
-# Builds the portable program for arm64 on an amd64 host with Debian or Ubuntu, and prints its path.
+# Builds the portable program for arm64 on an amd64 host with Debian 12 or later, and prints its path.
 # Usage: scripts/cross.sh [COMMAND [ARGUMENT]...]    (runs COMMAND instead of scripts/build.sh)
 #   CROSS_MIRROR    a mirror or a snapshot of Debian; http://deb.debian.org/debian without it
 # The compiler and the libraries come from Debian unstable, which has the same Swift for both
@@ -11,9 +11,11 @@ fail() { echo "$*" >&2 && exit 1; }
 [[ ${1:-} != -* ]] || { echo "usage: scripts/cross.sh [COMMAND [ARGUMENT]...]" >&2 && exit 2; }
 [ "$(uname -m)" = x86_64 ] || fail "this script needs an amd64 host; on arm64, run scripts/build.sh"
 scripts/install.sh bubblewrap debian-archive-keyring mmdebstrap uidmap >&2
-bwrap --dev-bind / / true || fail "this script needs namespaces; run it as root, and outside a container"
+bwrap --dev-bind / / true || fail "this script needs namespaces; see scripts/README.md#build-for-arm64"
 build=$PWD/.build/arm64
 debian=$build/debian
+mkdir -p "$build" && exec 9<"$build"
+flock --nonblock 9 || fail "scripts/cross.sh is already running in this checkout"
 
 # Swift's packages for two architectures conflict, so those for arm64 are only unpacked. Their modules
 # go beside those for amd64, which Package.swift needs. Their static libraries replace the others.
@@ -25,6 +27,8 @@ add_swift_for_arm64() {
     for package in *.deb; do
         dpkg-deb --fsys-tarfile "$package" | tar -x -C / --skip-old-files "$folder"
     done
+    # The objcopy of binutils knows only amd64.
+    ln -sf /usr/libexec/swift/bin/llvm-objcopy /usr/bin/objcopy
 }
 
 if [ ! -d "$debian" ]; then
@@ -32,7 +36,7 @@ if [ ! -d "$debian" ]; then
     # A snapshot's package lists have expired. Their signatures are still checked.
     HOOK="$(declare -f add_swift_for_arm64); add_swift_for_arm64" mmdebstrap --variant=apt \
         --architectures=amd64,arm64 --aptopt='Acquire::Check-Valid-Until "false"' \
-        --include=binutils-multiarch,ca-certificates,ccache,g++,git,pkgconf,python3,swiftlang \
+        --include=ca-certificates,ccache,g++,git,pkgconf,python3,swiftlang \
         --include={lib{c6,crypt,jemalloc,nghttp2,systemd,yaml},zlib1g}-dev:arm64 \
         --customize-hook='chroot "$1" bash -eo pipefail -c "$HOOK" >&2' \
         unstable - "${CROSS_MIRROR:-http://deb.debian.org/debian}" |

@@ -88,7 +88,9 @@ def archive_libraries(build):
         if any(archive.is_relative_to(toolchain / folder) for folder in ("swift", "swift_static", "clang")):
             name = next(name for part, name in TOOLCHAIN.items() if re.search(part, archive.name))
             url = f"pkg:github/swiftlang/{name}@swift-{version}-RELEASE"
-            yield Library(name, version, url, notices_in(toolchain.parent / "share/swift"))
+            # Debian's Swift has its licence in another place than that of swift.org.
+            notices = notices_in(toolchain.parent / "share/swift") or debian_library(archive).notices
+            yield Library(name, version, url, notices)
         else:
             yield debian_library(archive)
 

@@ -6,7 +6,6 @@ import argparse
 import json
 import os
 import pathlib
-import platform
 import shlex
 import shutil
 import signal
@@ -23,8 +22,7 @@ from remote import Remote
 CAPABILITIES = ("audit_write chown dac_override fowner fsetid kill mknod net_bind_service net_raw "
                 "setfcap setgid setpcap setuid sys_chroot").split()
 # The system calls of an old engine: what runs there runs on newer ones.
-OLD_DOCKER = ([sys.executable, str(pathlib.Path(__file__).with_name("old_docker.py"))]
-              if platform.machine() == "x86_64" else [])
+OLD_DOCKER = [sys.executable, str(pathlib.Path(__file__).with_name("old_docker.py"))]
 
 
 class Image:

@@ -1,4 +1,4 @@
-"""Runs a program with the system calls that Docker before 20.10.10 leaves it on CentOS 7 (x86-64):
+"""Runs a program with the system calls that Docker before 20.10.10 leaves it on CentOS 7:
 python3 old_docker.py PROGRAM [ARGUMENT]... Needs root.
 
 Such an engine answers EPERM to calls that it does not know, clone3 and faccessat2 among them; C
@@ -13,9 +13,11 @@ import platform
 import struct
 import sys
 
-SCHED_SETATTR, EXECVEAT, STATX = 314, 322, 332
-# Offsets in what the filter sees, and the value for x86-64.
-NUMBER, ARCHITECTURE, X86_64 = 0, 4, 0xC000003E
+# The kernel's value for this architecture, and its numbers of three system calls.
+NATIVE, SCHED_SETATTR, EXECVEAT, STATX = {
+    "x86_64": (0xC000003E, 314, 322, 332), "aarch64": (0xC00000B7, 274, 281, 291)}[platform.machine()]
+# Offsets in what the filter sees.
+NUMBER, ARCHITECTURE = 0, 4
 # Operations of BPF, and results of the filter.
 LOAD, IS, IS_AT_LEAST, RETURN = 0x20, 0x15, 0x35, 0x06
 FAIL, ALLOW = 0x00050000, 0x7FFF0000
@@ -24,7 +26,7 @@ PR_SET_SECCOMP, SECCOMP_MODE_FILTER = 22, 2
 # Operation, instructions to skip if true and if false, operand.
 FILTER = [
     (LOAD, 0, 0, ARCHITECTURE),
-    (IS, 0, 6, X86_64),
+    (IS, 0, 6, NATIVE),
     (LOAD, 0, 0, NUMBER),
     (IS_AT_LEAST, 3, 0, STATX),
     (IS_AT_LEAST, 0, 3, SCHED_SETATTR),
@@ -36,7 +38,6 @@ FILTER = [
 
 
 def install():
-    assert platform.machine() == "x86_64", "the numbers of the calls are those of x86-64"
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *line) for line in FILTER))
     program = ctypes.create_string_buffer(
         struct.pack("HxxxxxxQ", len(FILTER), ctypes.addressof(code)))

@@ -203,3 +203,14 @@ def test_allocator():
     report = subprocess.run([harness.OURS, "--version"], env={"MALLOC_CONF": "stats_print:true"},
                             capture_output=True, text=True, check=True).stderr
     assert "opt.narenas: 1\n" in report
+
+
+def test_largest_pages_of_the_architecture():
+    """A kernel cannot load segments that are aligned to less than its pages, and jemalloc aborts on pages
+    that are larger than those it was built for. Neither shows on a build machine with pages of 4 KiB."""
+    version = subprocess.run([harness.OURS, "--version"], env={"MALLOC_CONF": "stats_print:true"},
+                             capture_output=True, text=True, check=True)
+    largest = 65_536 if "linux/arm64" in version.stdout else 4_096
+    assert f"Page size: {largest}\n" in version.stderr
+    segments = harness.run(["readelf", "-lW", harness.OURS]).stdout.splitlines()
+    assert min(int(line.split()[-1], 16) for line in segments if " LOAD " in line) >= largest

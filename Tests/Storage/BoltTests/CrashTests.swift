@@ -77,7 +77,7 @@ import Testing
 
     @Test(
         "without its newest meta page the database has the previous state",
-        arguments: [1024, 65_536])
+        arguments: [1024, 4096, 65_536])
     func lostMeta(pageSize: Int) throws {
         let run = try Run(seed: 3, pageSize: pageSize)
         for number in 0..<12 {
