@@ -18,16 +18,16 @@ mkdir -p "$build" && exec 9<"$build"
 flock --nonblock 9 || fail "scripts/cross.sh is already running in this checkout"
 
 # Swift's packages for two architectures conflict, so those for arm64 are only unpacked. Their modules
-# go beside those for amd64, which Package.swift needs. Their static libraries replace the others.
+# and shared libraries are added to those for amd64, which Package.swift needs.
 add_swift_for_arm64() {
-    local folder=./usr/libexec/swift/lib package
+    local folder=usr/libexec/swift/lib package
     apt-get install --yes "libstdc++-$(gcc -dumpversion)-dev:arm64"
     cd /tmp && apt-get download {lib,}swiftlang:arm64="$(dpkg-query -W -f '${Version}' swiftlang)"
-    rm -r "/$folder/swift_static"
-    for package in *.deb; do
-        dpkg-deb --fsys-tarfile "$package" | tar -x -C / --skip-old-files "$folder"
-    done
-    # The objcopy of binutils knows only amd64.
+    for package in *.deb; do dpkg-deb --fsys-tarfile "$package" | tar -x "./$folder"; done
+    mv $folder/swift/linux/*.so /usr/lib/aarch64-linux-gnu/
+    rm -r /$folder/swift_static
+    cp -a --update=none $folder/{swift,swift_static} /$folder/
+    # The system's objcopy knows only amd64.
     ln -sf /usr/libexec/swift/bin/llvm-objcopy /usr/bin/objcopy
 }
 
@@ -36,7 +36,7 @@ if [ ! -d "$debian" ]; then
     # A snapshot's package lists have expired. Their signatures are still checked.
     HOOK="$(declare -f add_swift_for_arm64); add_swift_for_arm64" mmdebstrap --variant=apt \
         --architectures=amd64,arm64 --aptopt='Acquire::Check-Valid-Until "false"' \
-        --include=ca-certificates,ccache,g++,git,pkgconf,python3,swiftlang \
+        --include=binutils-aarch64-linux-gnu,ca-certificates,ccache,g++,git,pkgconf,python3,swiftlang \
         --include={lib{c6,crypt,jemalloc,nghttp2,systemd,yaml},zlib1g}-dev:arm64 \
         --customize-hook='chroot "$1" bash -eo pipefail -c "$HOOK" >&2' \
         unstable - "${CROSS_MIRROR:-http://deb.debian.org/debian}" |
