@@ -114,6 +114,8 @@ package protocol FileMapping: AnyObject, Sendable {
     var base: UnsafeRawPointer { get }
     /// The size of the mapping in bytes. A file that outgrows it needs a new mapping.
     var capacity: Int { get }
+    /// The kernel's page size in bytes, which is what one page fault reads from the device.
+    var kernelPageSize: Int { get }
     /// Reads by a system call instead of the mapping, so that a long scan does not add to this
     /// process's resident memory. Returns fewer bytes only at the end of the file.
     func read(at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(FileError) -> Int

@@ -7,6 +7,7 @@ import SystemPackage
 /// A read-only `mmap` of a file. The object is immutable, so any thread may use it.
 final class PosixFileMapping: FileMapping {
     let capacity: Int
+    let kernelPageSize = Int(getpagesize())
     private let address: UInt
     private let path: String
     /// A duplicate of the file's descriptor, so that the mapping can outlive the file object that
@@ -67,14 +68,14 @@ final class PosixFileMapping: FileMapping {
         let step = 128 << 10
         let end = min(offset + count, capacity)
         guard offset < end else { return }
-        for start in stride(from: offset - offset % Int(getpagesize()), to: end, by: step) {
+        for start in stride(from: offset - offset % kernelPageSize, to: end, by: step) {
             // An error has no consequence: the access reads the page.
             madvise(.init(mutating: base + start), min(step, end - start), MADV_WILLNEED)
         }
     }
 
     func releaseResidentPages(at offset: Int, count: Int) {
-        let start = offset - offset % Int(getpagesize())
+        let start = offset - offset % kernelPageSize
         let end = min(offset + count, capacity)
         if start < end { madvise(.init(mutating: base + start), end - start, MADV_DONTNEED) }
     }

@@ -131,7 +131,7 @@ package struct BucketView: Sendable {
         var total = 0
         for leaf in leaves {
             let bytes = space.unverifiedPage(leaf)?.extent ?? 0
-            if bytes > ReadTransaction.faultBytes, bytes <= Self.prefetchedLeafBytesMax {
+            if bytes > transaction.kernelPageSize, bytes <= Self.prefetchedLeafBytesMax {
                 transaction.prefetch(CollectionOfOne(leaf), length: bytes / space.pageSize)
             }
             total += bytes

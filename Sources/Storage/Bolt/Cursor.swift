@@ -39,7 +39,7 @@ package struct Cursor: Sendable {
     /// How many more leaves the cursor enters before it reads ahead.
     private var leavesUntilReadAhead = Cursor.shortScanLeaves
     /// How many bytes of each leaf the cursor has last read ahead.
-    private var requestedBytes = ReadTransaction.faultBytes
+    private var requestedBytes = 0
     /// Whether the current element is a bucket and not a value.
     package private(set) var isBucket = false
 

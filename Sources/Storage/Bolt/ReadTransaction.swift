@@ -167,9 +167,9 @@ package final class ReadTransaction: Sendable {
 
     // MARK: Page cache
 
-    /// The bytes that a page fault reads from the disk on every host. A page of the database can be
-    /// larger, and then needs several faults unless it is prefetched.
-    static let faultBytes = 4_096
+    /// The bytes that a page fault reads from the disk. A page of the database can be larger, and
+    /// then needs several faults unless it is prefetched.
+    package var kernelPageSize: Int { mapping.kernelPageSize }
 
     /// Starts to read pages from the disk, adjacent ones together. Ignores invalid numbers.
     ///
@@ -193,9 +193,9 @@ package final class ReadTransaction: Sendable {
     /// once. The checksum would otherwise wait for one page fault after the other.
     ///
     /// - Parameter requestedBytes: the number of its bytes that need no further request.
-    func wholePage(_ reference: PageReference, requestedBytes: Int = faultBytes) -> Page? {
+    func wholePage(_ reference: PageReference, requestedBytes: Int = 0) -> Page? {
         guard let page = space.unverifiedPage(reference.number) else { return nil }
-        if page.extent > requestedBytes {
+        if page.extent > requestedBytes, page.extent > kernelPageSize {
             mapping.prefetch(at: Int(reference.number) * meta.pageSize, count: page.extent)
         }
         return space.matches(page, reference) ? page : nil

@@ -145,9 +145,9 @@ package final class DefragmentJob: Sendable {
     }
 
     private func makeCopy(of source: ReadTransaction) throws(BackendError) -> DatabaseBox {
-        // With another page size, the same records can need nearly twice the space, and exceed the
-        // quota.
-        let options = BoltOptions(pageSize: source.pageSize)
+        // As with etcd, a file from a host with larger pages gets those of this host. Any other
+        // file keeps its page size, because its records could need twice the space with another.
+        let options = BoltOptions(pageSize: min(source.pageSize, source.kernelPageSize))
         let copy = try withDatabaseErrors { () throws(BoltError) in
             try Database.open(path: temporaryPath, in: fileSystem, options: options)
         }

@@ -1,6 +1,7 @@
 """A database with pages of 64 KiB, as etcd writes it on some arm64 hosts."""
 
 import gzip
+import mmap
 
 import pytest
 
@@ -36,13 +37,14 @@ def test_migration_tools_and_rollback(closing, reference, tmp_path):
         member.binary = binary
         keys |= fill(member.start(flags).wait_ready(), 3, f"after-{len(keys)}-")
         assert_recovered([member], keys)
-        if binary == harness.OURS:
-            tool("ctl", "defrag", "--endpoints", member.client)
     tool("snapshot", "save", tmp_path / "backup", "--endpoints", member.client)
     restore(member, tmp_path / "backup")
     member.binary = harness.OURS
     assert_recovered([member.start()], keys)
     assert page_size(member) == LARGE
+    tool("ctl", "defrag", "--endpoints", member.client)
+    assert page_size(member) == mmap.PAGESIZE
+    assert_recovered([member], keys)
 
 
 @pytest.mark.long_except("to small pages")

@@ -55,4 +55,13 @@ struct LargePageTests {
         bucket.scan(from: "300") { _, _ in false }
         #expect(requestedBytes() == pageSize)
     }
+
+    @Test("a leaf that one fault reads needs no request", arguments: pageSizes)
+    func leafOfOneFault(pageSize: Int) throws {
+        disk.kernelPageSize = pageSize
+        let bucket = try #require(try filled(pageSize: pageSize).bucket("key"))
+        #expect(bucket.prefetchLeaves(of: ["300"]) == pageSize)
+        bucket.scan(from: "300") { _, _ in false }
+        #expect(withExtendedLifetime(bucket) { disk.takePrefetched("/db") }.isEmpty)
+    }
 }

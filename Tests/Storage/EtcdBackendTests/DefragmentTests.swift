@@ -29,23 +29,23 @@ struct DefragmentTests {
         get throws { try files.list(directory.path) }
     }
 
-    @Test("a file with large pages keeps them, and so does not grow")
-    func largePages() throws {
-        let options = BoltOptions(pageSize: 65_536)
-        try Database.open(path: "\(directory.path)/db", in: files, options: options).close()
-        let backend = try openBackend(directory)
-        // Two such records would need two pages of 4 KiB.
-        let value = Bytes([UInt8](repeating: 1, count: 2_100))
-        for number in 1...500 {
-            backend.put(TestBuckets.key, key: revisionKey(number), value: value)
-        }
+    @Test(
+        "only pages that are larger than the kernel's change their size",
+        arguments: [
+            (65_536, 65_536, 65_536), (65_536, 16_384, 16_384), (65_536, 4_096, 4_096),
+            (4_096, 65_536, 4_096),
+        ])
+    func pageSizes(file: Int, kernel: Int, expected: Int) throws {
+        let disk = SimulatedDisk()
+        disk.kernelPageSize = kernel
+        try Database.open(path: "/db", in: disk, options: BoltOptions(pageSize: file)).close()
+        let backend = try openBackend(disk)
+        backend.put(TestBuckets.key, key: revisionKey(1), value: [1])
         try backend.commit()
-        let before = backend.views.inUseBytes
         let job = try backend.beginDefragment()
         job.run()
         try backend.finishDefragment(job)
-        #expect(backend.views.inUseBytes <= before)
-        #expect(backend.views.view().snapshot.pageSize == options.pageSize)
+        #expect(backend.views.view().snapshot.pageSize == expected)
     }
 
     @Test("the file shrinks and keeps its content, with the writes during the copy")

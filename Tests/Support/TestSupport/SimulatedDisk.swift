@@ -103,6 +103,8 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     /// boundary of a sector. After a sync, the writes that it was to store stay readable until
     /// `discardCache`, but no later sync stores them.
     package var failsLikeLinux = false
+    /// The page size that new mappings report, whatever that of the host is.
+    package var kernelPageSize = 4_096
 
     /// - Parameter files: durable content by path, in the root directory.
     package init(_ files: [String: [UInt8]] = [:]) {
@@ -381,7 +383,8 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
 
     func map(_ inode: Inode, capacity: Int) -> SimulatedMapping {
         let mapping = SimulatedMapping(
-            capacity: min(capacity, SimulatedDisk.mappingBytesMax), of: inode)
+            capacity: min(capacity, SimulatedDisk.mappingBytesMax), of: inode,
+            kernelPageSize: kernelPageSize)
         inode.mappings.removeAll { $0.mapping == nil }
         inode.mappings.append(WeakMapping(mapping: mapping))
         return mapping

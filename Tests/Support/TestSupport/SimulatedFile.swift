@@ -93,6 +93,7 @@ final class SimulatedFile: File {
 /// where the file was truncated, because a real access would end the process.
 final class SimulatedMapping: FileMapping {
     let capacity: Int
+    let kernelPageSize: Int
     private let address: UInt
     private let fileBytes: Atomic<Int>
     private let unreadable = Locked<[Range<Int>]>([])
@@ -103,8 +104,9 @@ final class SimulatedMapping: FileMapping {
         UnsafeMutableRawPointer(bitPattern: address)!
     }
 
-    init(capacity: Int, of inode: SimulatedDisk.Inode) {
+    init(capacity: Int, of inode: SimulatedDisk.Inode, kernelPageSize: Int) {
         self.capacity = capacity
+        self.kernelPageSize = kernelPageSize
         // Untouched pages take no memory.
         address = UInt(
             bitPattern: UnsafeMutableRawPointer.allocate(byteCount: capacity, alignment: 4_096))
