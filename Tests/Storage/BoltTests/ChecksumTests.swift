@@ -1,4 +1,4 @@
-//  With checksums, damage is either harmless or reported, by every way in which data is read.
+//  With checksums, corruption is either harmless or reported, however the data is read.
 
 import RuntimeCore
 import RuntimePosix
@@ -27,7 +27,8 @@ import Testing
 
     private func fails(_ body: () throws -> Void) -> Bool { (try? body()) == nil }
 
-    /// Whether no lookup returns a wrong value, or none without a report.
+    /// Whether every lookup returns the right value, or no value together with a report of
+    /// corruption.
     private func lookupsAreRight(_ database: Database, _ model: Model) -> Bool {
         model.allSatisfy { name, values in
             let bucket = database.readTransactions.pin().bucket(name)
@@ -44,7 +45,7 @@ import Testing
     @Test(
         "flipped bits, zeroed and misdirected sectors of an open file give no wrong data",
         arguments: [false, true])
-    func randomDamage(isFromEtcd: Bool) throws {
+    func randomCorruption(isFromEtcd: Bool) throws {
         let original =
             try isFromEtcd
             ? GoldenTests.content("etcd-3.5")
@@ -95,7 +96,9 @@ import Testing
         disk["/db"]?.replace(Array("balance=1000".utf8), with: Array("balance=9000".utf8))
     }
 
-    @Test("a commit does not give damage a new checksum", arguments: [10, 2_000], [false, true])
+    @Test(
+        "a commit does not give corrupted data a new checksum", arguments: [10, 2_000],
+        [false, true])
     func commit(filler: Int, isDuringTransaction: Bool) throws {
         let disk = SimulatedDisk()
         let database = try account(on: disk, filler: filler)
@@ -109,7 +112,7 @@ import Testing
         #expect(bucket.get("account") == nil)
     }
 
-    @Test("a page whose last write the disk has lost is damaged")
+    @Test("a page whose last write the disk has lost is corrupted")
     func lostWrite() throws {
         let disk = SimulatedDisk()
         let database = try account(on: disk, filler: 2_000)
@@ -128,7 +131,7 @@ import Testing
     }
 
     @Test(
-        "the scrub finds damage to a meta page, unless a crash may have left it",
+        "the scrub finds corruption in a meta page, unless a crash may have left it",
         arguments: [0, 4_096], [40, 88])
     func metaPages(page: Int, offset: Int) throws {
         let disk = SimulatedDisk()
@@ -152,7 +155,7 @@ import Testing
         #expect(database.check() == [])
     }
 
-    @Test("a scrub of a real file between commits and their syncs finds nothing")
+    @Test("a scrub of a real file between commits and their fsyncs finds nothing")
     func noFalseAlarm() throws {
         let directory = TemporaryDirectory()
         var options = BoltOptions()

@@ -1,4 +1,4 @@
-//  Damaged files without checksums cause errors or wrong data, but no crash and no endless walk.
+//  Corrupted files without checksums cause errors or wrong data, but no crash and no endless walk.
 //  The files are real, because an access outside of the mapping ends the process.
 
 import RuntimeCore
@@ -45,7 +45,7 @@ import Testing
         return steps
     }
 
-    /// Makes changes without checking for damage.
+    /// Makes changes without checking for corruption.
     static func change(_ database: Database, _ changes: inout Changes) throws(BoltError) {
         for _ in 0..<3 {
             let transaction = database.beginWrite()
@@ -125,7 +125,7 @@ import Testing
     }
 
     @Test("a cycle of pages is detected")
-    func circle() throws {
+    func cycle() throws {
         let disk = SimulatedDisk(["/db": try GoldenTests.content("bbolt-4096")])
         let database = try Database.open(path: "/db", in: disk)
         let reader = database.readTransactions.pin()

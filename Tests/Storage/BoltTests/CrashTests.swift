@@ -15,7 +15,8 @@ import Testing
         var next: Model = [:]
         private var changes: Changes
         private var held: [ReadTransaction] = []
-        /// Found in an earlier state, so that some of them have changed since.
+        /// Pages to move. They were selected in an earlier state, so some of them have changed
+        /// since.
         private var tail: [TailPage] = []
 
         init(seed: UInt64, pageSize: Int) throws {
@@ -64,7 +65,7 @@ import Testing
             #expect(database.check() == [])
         }
         run.disk.intercept = { _ in
-            // Without a loss: the process is killed.
+            // The process is killed, so the disk loses no write.
             for loss in [nil, .drop, .tear, .tear] as [CrashMode?] {
                 #expect(throws: Never.self) { try check(loss) }
             }

@@ -1,4 +1,4 @@
-//  Full disks, failing syncs, locks and invalid files.
+//  Full disks, failing fsyncs, locks and invalid files.
 
 import RuntimeCore
 import TestSupport
@@ -57,7 +57,7 @@ import Testing
         #expect(contents(of: database.readTransactions.pin())["key"]?.count == 2_001)
     }
 
-    @Test("after the sync of a meta page has failed, the next start reads only what is durable")
+    @Test("after the fsync of a meta page has failed, the next startup reads only what is durable")
     func metaPageOnlyInCache() throws {
         let disk = SimulatedDisk()
         disk.failsLikeLinux = true
@@ -75,8 +75,8 @@ import Testing
         #expect(started == durable)
     }
 
-    @Test("a late sync that fails is reported, and later commits fail", arguments: 0..<2)
-    func lateSync(syncs: Int) throws {
+    @Test("a deferred fsync that fails is reported, and later commits fail", arguments: 0..<2)
+    func lateFsync(syncs: Int) throws {
         let disk = SimulatedDisk()
         let database = try FaultTests.database(disk)
         let transaction = database.beginWrite()
@@ -93,8 +93,8 @@ import Testing
         #expect(throws: BoltError.abandoned(path: FaultTests.path)) { try next.commit() }
     }
 
-    @Test("a sync after the close writes nothing")
-    func syncAfterClose() throws {
+    @Test("an fsync after the close writes nothing")
+    func fsyncAfterClose() throws {
         let disk = SimulatedDisk()
         let database = try FaultTests.database(disk)
         let transaction = database.beginWrite()
@@ -173,8 +173,8 @@ import Testing
         #expect(database.check() == [])
     }
 
-    @Test("after a failed sync commits fail, and readers continue", arguments: 0..<2)
-    func failedSync(syncsLeft: Int) throws {
+    @Test("after a failed fsync commits fail, and readers continue", arguments: 0..<2)
+    func failedFsync(syncsLeft: Int) throws {
         let disk = SimulatedDisk()
         let database = try FaultTests.database(disk)
         let transaction = database.beginWrite()
@@ -219,7 +219,7 @@ import Testing
     }
 
     @Test("files that are not databases or are truncated are rejected")
-    func notOurs() throws {
+    func invalidFiles() throws {
         for content in [
             [UInt8](repeating: 0, count: 65_536), Array("#!/bin/sh".utf8),
             Array(try GoldenTests.content("etcd-3.5").dropLast(4096 * 4)),

@@ -53,7 +53,7 @@ import Testing
         #expect(opened.check() == [])
     }
 
-    @Test("a damaged leaf that opening skips stays in use, and its reader reports it")
+    @Test("a corrupted leaf that opening skips stays in use, and its reader reports it")
     func skippedLeaf() throws {
         let written = try filled()
         let all = leaves(of: try #require(written.readTransactions.pin().bucket("key")))

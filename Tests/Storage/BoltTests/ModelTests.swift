@@ -9,7 +9,7 @@ import Testing
     static let path = "/db"
 
     /// A database and its model.
-    final class Life {
+    final class ModelRun {
         let disk = SimulatedDisk()
         var options = BoltOptions()
         var database: Database
@@ -82,10 +82,10 @@ import Testing
 
     @Test("random changes have the same result as on a sorted map", arguments: 1...4)
     func sortedMap(seed: UInt64) throws {
-        let life = try Life(seed: seed)
+        let run = try ModelRun(seed: seed)
         for _ in 0..<40 {
-            try life.step()
-            life.checkLookups()
+            try run.step()
+            run.checkLookups()
         }
     }
 

@@ -229,12 +229,12 @@ import Testing
         #expect(try crash { _, _ in } == [])
     }
 
-    @Test("the test above notices a truncation before the meta page is durable")
+    @Test("the crash test detects a truncation before the meta page is durable")
     func earlyTruncation() throws {
         var last: DiskOperation?
         let problems = try crash { operation, disk in
             defer { last = operation }
-            // The meta page was written, but not synced.
+            // The meta page was written, but not fsynced.
             guard operation.kind == .sync, let last, last.kind == .write, last.offset < 8_192
             else { return }
             let newest = ShrinkTests.metas(disk[ShrinkTests.path]!)

@@ -1,4 +1,4 @@
-//  Contents to compare, random changes, and damage.
+//  Contents to compare, random changes, and corruption.
 
 import Bolt
 import RuntimeCore

@@ -90,7 +90,7 @@ struct AuthStoreTests {
         #expect(throws: AuthError.rootRoleNotExist) { try fixture.auth.enable(in: fixture.backend) }
     }
 
-    @Test("counts every change, but no repetition")
+    @Test("increments its revision for every change, but not for a repeated role grant")
     func revisions() throws {
         let fixture = try Fixture()
         try fixture.enable()
@@ -151,8 +151,8 @@ struct AuthStoreTests {
         #expect(try fixture.auth.permissions(of: "root").map(\.rangeEnd) == [Bytes([0])])
     }
 
-    @Test("checks passwords with bcrypt hashes, and a token ends with its user")
-    func logins() throws {
+    @Test("checks passwords with bcrypt hashes, and invalidates the token of a deleted user")
+    func authentication() throws {
         let fixture = try Fixture()
         try fixture.enable()
         let hash = try #require(fixture.auth.hash("secret"))
@@ -177,7 +177,7 @@ struct AuthStoreTests {
             ClockReading(monotonic: instant, wall: WallTime(unixNanoseconds: 0))
         }
         #expect(fixture.auth.info(ofToken: token, now: moment(now))?.username == "p")
-        // From 3.5.3 on, etcd names the entry before the login.
+        // From 3.5.3 on, etcd names the entry before the Authenticate request.
         for (other, isValid) in [
             ("abc.6", true), ("abc.5", false), ("abc.8", false), ("abc", false),
         ] {
@@ -191,17 +191,17 @@ struct AuthStoreTests {
         #expect(fixture.auth.info(ofToken: second, now: moment(now)) == nil)
     }
 
-    @Test("valid tokens do not slow down a login", .timeLimit(.minutes(1)))
+    @Test("valid tokens do not slow down authentication", .timeLimit(.minutes(1)))
     func manyTokens() throws {
         let fixture = try Fixture()
         try fixture.auth.addUser(
             AuthUserAddRequest(name: "p", password: "secret"), in: fixture.backend)
         try fixture.enable()
-        let login = InternalAuthenticateRequest(name: "p", simpleToken: "abc")
+        let authRequest = InternalAuthenticateRequest(name: "p", simpleToken: "abc")
         let now = ClockReading(
             monotonic: Instant(nanoseconds: 1), wall: WallTime(unixNanoseconds: 0))
         for index: UInt64 in 1...100_000 {
-            _ = try fixture.auth.authenticate(login, index: index, now: now.monotonic)
+            _ = try fixture.auth.authenticate(authRequest, index: index, now: now.monotonic)
         }
         #expect(fixture.auth.info(ofToken: "abc.1", now: now)?.username == "p")
     }
@@ -235,9 +235,9 @@ struct AuthStoreTests {
         }
         // Ends the readers after an error, too.
         defer { revoked.add(rounds) }
-        let login = InternalAuthenticateRequest(name: "p", simpleToken: "abc")
+        let authRequest = InternalAuthenticateRequest(name: "p", simpleToken: "abc")
         for round in 1...rounds {
-            _ = try auth.authenticate(login, index: 2 * round, now: now.monotonic)
+            _ = try auth.authenticate(authRequest, index: 2 * round, now: now.monotonic)
             try fixture.grant(.read, "\(round)", "")
             try await waitUntil { lastSeen.withLock { $0 } == round }
             try auth.changePassword(AuthUserChangePasswordRequest(name: "p"), in: fixture.backend)
@@ -259,7 +259,7 @@ struct AuthStoreTests {
     }
 
     @Test(
-        "a token contains the log index that created it",
+        "a token contains the Raft log index that created it",
         arguments: [
             ("abc.7", 7), ("abc.", nil), ("abc", nil), ("a.b.7", nil), ("abc.-7", nil),
             ("abc.99999999999999999999", nil), (".7", 7),

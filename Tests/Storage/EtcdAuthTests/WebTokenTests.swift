@@ -37,7 +37,7 @@ struct WebTokenTests {
         let token = try Self.tokens(algorithm, secret, open).make(Self.info, now: Self.at(0))
         let verifier = try Self.tokens(algorithm, nil, open)
         #expect(verifier.info(of: token, now: Self.at(0)) == Self.info)
-        // Known from now on, and until it expires.
+        // The token stays valid until it expires.
         #expect(verifier.info(of: token, now: Self.at(300)) == Self.info)
         #expect(verifier.info(of: token, now: Self.at(301)) == nil)
         #expect(throws: AuthError.verifyOnly) {

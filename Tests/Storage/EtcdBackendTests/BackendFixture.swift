@@ -34,7 +34,7 @@ extension Backend {
         return committedSnapshot()
     }
 
-    /// Commits if it is due, with the syncs. Returns whether it was.
+    /// Commits if it is due, with the fsyncs. Returns whether it was.
     func commitIfDue(now: Instant) throws(BackendError) -> Bool {
         guard let sync = try beginCommitIfDue(now: now) else { return false }
         return try finishCommit(sync)

@@ -102,7 +102,7 @@ struct CommitTests {
         }
     }
 
-    @Test("writes during the sync of a commit belong to the next one")
+    @Test("writes during the fsync of a commit belong to the next one")
     func inFlight() throws {
         let settings = Backend.Settings(batchBytesMax: 1_000)
         let backend = try openBackend(directory, settings: settings)
@@ -139,7 +139,7 @@ struct CommitTests {
         #expect(again.check() == [])
     }
 
-    @Test("a commit that was not synced is lost with its file")
+    @Test("a commit that was not fsynced is lost with its file")
     func closedUnderWay() throws {
         let backend = try openBackend(directory)
         backend.put(TestBuckets.meta, key: [1], value: [1])
@@ -157,7 +157,7 @@ struct CommitTests {
         let late = try #require(try backend.beginCommitIfDue(now: milliseconds(300)))
         backend.close()
         late.run()
-        // Without the syncs, the file has the state of the commit before.
+        // Without the fsyncs, the file has the state of the commit before.
         let again = try openBackend(directory)
         #expect(again.get(TestBuckets.meta, key: [1]) == [1])
         #expect(again.get(TestBuckets.meta, key: [2]) == nil)

@@ -111,7 +111,7 @@ struct DefragmentTests {
         #expect(last.get(other, key: [1]) == [2])
     }
 
-    @Test("only one defragmentation runs at a time, and abandoning it removes its file")
+    @Test("only one defragmentation runs at a time, and abandoning it deletes its file")
     func onlyOne() throws {
         let backend = try filled()
         for hasRun in [false, true] {
@@ -177,8 +177,8 @@ struct DefragmentTests {
         #expect(backend.get(TestBuckets.meta, key: [1])?.count == 1_000)
     }
 
-    @Test("buckets missing from a damaged directory are an error, not a crash")
-    func damagedDirectory() throws {
+    @Test("buckets missing from a corrupted directory are an error, not a crash")
+    func corruptedDirectory() throws {
         let backend = try filled()
         let job = try backend.beginDefragment()
         backend.put(TestBuckets.meta, key: [1], value: [1])
@@ -216,7 +216,7 @@ struct ReplacementTests {
     private let files = PosixFileSystem()
 
     @Test("a received file replaces the database, and old views stay valid")
-    func takesOver() throws {
+    func replacesDatabase() throws {
         let source = TemporaryDirectory()
         let other = try Backend.open(
             path: "\(source.path)/db", in: files, buckets: [TestBuckets.key], settings: .init())

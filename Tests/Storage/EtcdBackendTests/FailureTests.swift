@@ -19,7 +19,7 @@ extension DiskOperation {
 }
 
 /// Everything that a backend does with its files, during which one file operation fails.
-private final class FaultyLife {
+private final class FaultScenario {
     let disk = SimulatedDisk()
     private let kind: FileError.Kind
     private(set) var operations = 0
@@ -140,10 +140,10 @@ private final class FaultyLife {
 @Suite("Failures", .oneAtATime)
 struct FailureTests {
     private func operationCount() throws -> Int {
-        let life = FaultyLife(.other)
-        try life.live()
-        let count = life.operations
-        try life.checkAfterwards()
+        let scenario = FaultScenario(.other)
+        try scenario.live()
+        let count = scenario.operations
+        try scenario.checkAfterwards()
         return count
     }
 
@@ -153,10 +153,10 @@ struct FailureTests {
         #expect(count > 40)
         var failures = 0
         for number in 0..<count {
-            let life = FaultyLife(.noSpace, at: number)
-            try life.live()
-            if life.hasFailed { failures += 1 }
-            try life.checkAfterwards()
+            let scenario = FaultScenario(.noSpace, at: number)
+            try scenario.live()
+            if scenario.hasFailed { failures += 1 }
+            try scenario.checkAfterwards()
         }
         #expect(failures > count / 4)
     }
@@ -164,9 +164,9 @@ struct FailureTests {
     @Test("after a device error at any operation, reads work and the file is valid")
     func inputOutput() throws {
         for number in 0..<(try operationCount()) {
-            let life = FaultyLife(.inputOutput, at: number)
-            #expect(throws: BackendError.self) { try life.live() }
-            try life.checkAfterwards()
+            let scenario = FaultScenario(.inputOutput, at: number)
+            #expect(throws: BackendError.self) { try scenario.live() }
+            try scenario.checkAfterwards()
         }
     }
 
@@ -222,8 +222,8 @@ struct FailureTests {
         return try backend.commitIfDue(now: now)
     }
 
-    @Test("a damaged page is reported, and commits fail from then on")
-    func damage() throws {
+    @Test("a corrupted page is reported, and commits fail from then on")
+    func corruption() throws {
         let directory = TemporaryDirectory()
         let backend = try openBackend(directory)
         for number in 1...1_000 {
@@ -240,7 +240,7 @@ struct FailureTests {
         #expect(backend.views.corruption == nil)
         #expect(backend.get(TestBuckets.key, key: revisionKey(500)) == nil)
         guard case .corrupt(let reason) = backend.views.corruption else {
-            Issue.record("the damage was not reported")
+            Issue.record("the corruption was not reported")
             return
         }
         #expect(reason.contains(backend.path) && reason.contains("page"))

@@ -7,7 +7,7 @@ import Testing
 
 @testable import EtcdBackend
 
-/// A random history: the backend, its model, and views of the past.
+/// A random run: the backend, its model, and views of the past.
 private struct History {
     /// A view and its content, which is fixed by the next commit and equals the current one until
     /// then.
@@ -104,7 +104,7 @@ struct ModelTests {
     @Test(
         "views show the model's content after random operations",
         arguments: UInt64(1)...8)
-    func randomHistory(seed: UInt64) throws {
+    func randomOperations(seed: UInt64) throws {
         var history = try History(seed: seed)
         for _ in 0..<800 { try history.step() }
         try history.finish()

@@ -105,7 +105,7 @@ struct ShrinkingTests {
         #expect(backend.views.view().content == content)
     }
 
-    @Test("while a view of an old state is open, there is nothing to do but wait")
+    @Test("shrinking pauses while a view of an old state is open")
     func openView() throws {
         let backend = try sparse()
         var view: ReadView? = backend.views.view()

@@ -28,7 +28,7 @@ struct LeaseGrantTests {
         #expect(fixture.rows == ["7: 7 \(effective) 0"])
     }
 
-    @Test("an id can be used again after its lease has ended")
+    @Test("an ID can be used again after its lease has ended")
     func ids() throws {
         let fixture = try LeaseFixture()
         try fixture.grant(7, 10)
@@ -119,7 +119,7 @@ struct LeaseGrantTests {
             (key: [0, 0, 0, 0, 0, 0, 0, 0], value: encoded(LeaseRecord(id: 0, ttl: 5))),
             (key: [0, 0, 0, 0, 0, 0, 0, 1], value: encoded(LeaseRecord(id: 1, ttl: .max))),
         ] as [(key: [UInt8], value: [UInt8])])
-    func damage(row: (key: [UInt8], value: [UInt8])) throws {
+    func corruption(row: (key: [UInt8], value: [UInt8])) throws {
         let fixture = try LeaseFixture()
         try fixture.grant(9, 10)
         fixture.backend.put(Lessor.bucket, key: Bytes(row.key), value: Bytes(row.value))
@@ -134,7 +134,7 @@ struct LeaseGrantTests {
         #expect(fixture.lessor.leases() == [9])
     }
 
-    @Test("rows have etcd's format: eight bytes of id, and a message of leasepb")
+    @Test("rows have etcd's format: eight bytes of ID, and a message of leasepb")
     func bytes() throws {
         let fixture = try LeaseFixture()
         try fixture.grant(0x0102, 60)

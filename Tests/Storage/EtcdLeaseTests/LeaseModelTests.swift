@@ -1,4 +1,4 @@
-//  Random operations on leases, compared with a simple model, and renewals from other threads.
+//  Random operations on leases, compared with a simple model, and keep-alives from other threads.
 
 import EtcdLease
 import EtcdProto
@@ -220,14 +220,14 @@ private struct ModelRun {
     }
 }
 
-@Suite("Concurrent lease renewals", .oneAtATime)
+@Suite("Concurrent lease keep-alives", .oneAtATime)
 struct LeaseConcurrencyTests {
-    /// What renewals have reported, and a clock that only advances.
+    /// What keep-alives have reported, and a clock that only advances.
     private final class Shared: Sendable {
         let clock = Atomic<UInt64>(1_000_000_000)
         let isDone = Atomic<Bool>(false)
         let promises = Locked<[Int64: UInt64]>([:])
-        /// Renewals that have been tried, and how many may be by now.
+        /// Keep-alives that have been tried, and how many may be by now.
         let attempts = Atomic<Int>(0)
         let attemptsMax = Atomic<Int>(0)
 
@@ -238,7 +238,7 @@ struct LeaseConcurrencyTests {
         }
     }
 
-    @Test("no lease ends before the time that a renewal has reported, during concurrent grants")
+    @Test("no lease ends before the time that a keep-alive has reported, during concurrent grants")
     func race() async throws {
         let fixture = try LeaseFixture()
         let lessor = fixture.lessor
@@ -267,7 +267,7 @@ struct LeaseConcurrencyTests {
                     }
                 }
             }
-            // Every id is used once.
+            // Every ID is used once.
             var next: Int64 = 1
             while ends.count < 400 {
                 if next <= 400 {
@@ -275,7 +275,7 @@ struct LeaseConcurrencyTests {
                     lessor.attach(Bytes("k"), to: next)
                     next += 1
                 }
-                // Few renewals per step, so that leases expire. The step waits for half of them.
+                // Few keep-alives per step, so that leases expire. The step waits for half of them.
                 let half =
                     shared.attemptsMax.add(40, ordering: .sequentiallyConsistent).newValue - 20
                 while shared.attempts.load(ordering: .sequentiallyConsistent) < half {

@@ -14,7 +14,7 @@ func at(_ seconds: Double) -> Instant {
         byNanoseconds: UInt64(seconds * 1_000_000_000))
 }
 
-/// A lessor, its database, and shorthands for operations of the log.
+/// A lessor, its database, and shorthands for operations of the Raft log.
 final class LeaseFixture {
     private let directory = TemporaryDirectory()
     let backend: Backend
@@ -44,7 +44,7 @@ final class LeaseFixture {
             id: id, remainingTTL: remaining, backend: backend, persists: persists)
     }
 
-    /// Begins a term in which this member leads.
+    /// Begins a term in which this member is the leader.
     func promote(extendMilliseconds: UInt64, now: Instant) {
         term += 1
         lessor.promote(term: term, extendMilliseconds: extendMilliseconds, now: now)

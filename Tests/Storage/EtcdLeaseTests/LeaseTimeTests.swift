@@ -27,8 +27,8 @@ struct LeaseTimeTests {
         #expect(fixture.lessor.ttl(7, at: at(11)) == 0)
     }
 
-    @Test("a renewal restores the whole TTL")
-    func renewal() throws {
+    @Test("a keep-alive restores the whole TTL")
+    func keepAlive() throws {
         let fixture = try Self.primary()
         try fixture.grant(7, 10)
         #expect(fixture.lessor.renew(7, now: at(9)) == .renewed(ttl: 10))
@@ -38,7 +38,7 @@ struct LeaseTimeTests {
         #expect(fixture.lessor.renew(8, now: at(1)) == .notFound)
     }
 
-    @Test("a late renewal does not shorten a later one")
+    @Test("a delayed keep-alive does not shorten the TTL that a newer one has set")
     func overtaken() throws {
         let fixture = try Self.primary()
         try fixture.grant(7, 10)
@@ -83,7 +83,7 @@ struct LeaseTimeTests {
     }
 
     @Test("a lease that was granted again does not end with its predecessor")
-    func secondLife() throws {
+    func grantedAgain() throws {
         let fixture = try Self.primary()
         try fixture.grant(7, 10)
         fixture.remove(7)
@@ -172,8 +172,8 @@ struct LeaseTimeTests {
         }
     }
 
-    @Test("renewals add no entries to the queue")
-    func renewals() throws {
+    @Test("keep-alives add no entries to the queue")
+    func keepAlives() throws {
         let fixture = try Self.primary()
         for id: Int64 in 1...100 { try fixture.grant(id, 10) }
         for tenth in 0..<1_000 {
@@ -257,14 +257,14 @@ struct LeaseCheckpointTests {
             Self.text(fixture.lessor.takeCheckpoints(now: at(1_500), max: 10)) == ["1: 700"])
     }
 
-    @Test("are reset by a renewal before the client receives the response")
-    func takenBack() throws {
+    @Test("are reset by a keep-alive before the client receives the response")
+    func resetByKeepAlive() throws {
         let fixture = try Self.primary()
         try fixture.grant(1, 1_000)
         let back = KeepAliveOutcome.needsCheckpoint(
             ttl: 1_000, LeaseCheckpoint(id: 1, remainingTTL: 0))
         _ = fixture.lessor.takeCheckpoints(now: at(300), max: 10)
-        // A checkpoint is proposed, but not applied: the reset follows it in the log.
+        // A checkpoint is proposed, but not applied: the reset follows it in the Raft log.
         #expect(fixture.lessor.renew(1, now: at(301)) == back)
         fixture.checkpoint(1, 700)
         #expect(fixture.lessor.renew(1, now: at(302)) == back)
@@ -276,7 +276,8 @@ struct LeaseCheckpointTests {
         #expect(fixture.lessor.ttl(1, at: at(304)) == 1_000)
     }
 
-    @Test("are made again after the renewal of a lease that had little time left for a new primary")
+    @Test(
+        "are made again after a keep-alive for a lease that had little time left on a new primary")
     func renewedAfterPromotion() throws {
         let fixture = try LeaseFixture(checkpoints: true)
         let lessor = fixture.lessor

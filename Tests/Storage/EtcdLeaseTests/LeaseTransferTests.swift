@@ -1,4 +1,4 @@
-//  The times of leases in leadership transfers.
+//  The remaining TTLs of leases in leadership transfers.
 
 import EtcdProto
 import RuntimeCore
@@ -7,7 +7,7 @@ import Testing
 
 @testable import EtcdLease
 
-/// Two members have lease 1 of 60 s. The first has led term 1 from second 0 on.
+/// Two members have lease 1 of 60 s. The first member has been the leader of term 1 since second 0.
 @Suite("Leases in a leadership transfer", .oneAtATime)
 struct LeaseTransferTests {
     private let first: LeaseFixture
@@ -20,7 +20,8 @@ struct LeaseTransferTests {
         for member in [first, second] { try member.grant(1, 60) }
     }
 
-    /// Lets `old` lead `term` until `time`, and `new` the next one. Returns the times, undelivered.
+    /// Makes `old` the leader of `term` until `time`, and `new` the leader of the next term.
+    /// Returns the remaining TTLs without delivering them.
     private func elect(
         _ new: LeaseFixture, after old: LeaseFixture, term: UInt64 = 1, at time: Double
     ) -> LeaseTimes {
@@ -40,7 +41,7 @@ struct LeaseTransferTests {
         #expect(second.rows == rows)
     }
 
-    @Test("the former leader promises nothing after it has handed the times over")
+    @Test("the former leader promises no TTL after it has handed over the remaining TTLs")
     func stops() {
         _ = elect(second, after: first, at: 20)
         #expect(first.lessor.renew(1, term: 1, now: at(20)) == .notPrimary)
@@ -66,7 +67,7 @@ struct LeaseTransferTests {
     }
 
     @Test(
-        "an id that was granted again is another lease", arguments: [true, false], [true, false])
+        "an ID that was granted again is another lease", arguments: [true, false], [true, false])
     func grantedAgain(isBeforePromotion: Bool, restarts: Bool) throws {
         var times = LeaseTimes()
         if !isBeforePromotion { times = elect(second, after: first, at: 20) }
@@ -89,7 +90,7 @@ struct LeaseTransferTests {
         #expect(second.lessor.expired(at: at(80)).isEmpty)
     }
 
-    @Test("times are neither given nor taken for another term")
+    @Test("remaining TTLs are neither handed over nor accepted for another term")
     func otherTerm() {
         let times = elect(second, after: first, at: 20)
         second.lessor.promote(term: 4, extendMilliseconds: 0, now: at(30))
@@ -112,7 +113,7 @@ struct LeaseTransferTests {
         #expect(old.lessor.expired(at: at(63)) == [1])
     }
 
-    @Test("times that arrive after the next transfer are passed on")
+    @Test("remaining TTLs that arrive after the next transfer are passed on")
     func passedOn() {
         let times = elect(second, after: first, at: 20)
         second.lessor.demote()
@@ -120,7 +121,7 @@ struct LeaseTransferTests {
         #expect(second.lessor.handOver(term: 2, now: at(20)).map(\.milliseconds) == [40_000])
     }
 
-    @Test("absurd times never lengthen a lease", arguments: [Int64.min, .max])
+    @Test("implausible remaining TTLs never extend a lease", arguments: [Int64.min, .max])
     func absurd(milliseconds: Int64) {
         var times = elect(second, after: first, at: 20)
         times.leases = [1, 9].map { .init(lease: $0, milliseconds: milliseconds) }

@@ -1,4 +1,4 @@
-//  What compactions remove and keep, and their interruption.
+//  What compactions delete and keep, and their interruption.
 
 import EtcdBackend
 import EtcdMVCC
@@ -57,7 +57,7 @@ struct CompactionTests {
         #expect(fixture.store.hasCompaction)
     }
 
-    @Test("older revisions cannot be read from the start, and later ones at every step")
+    @Test("older revisions become unreadable at once, and later ones stay readable at every step")
     func steps() throws {
         let fixture = try makeStore()
         for number in 0..<200 { try fixture.put("hot", "\(number)") }
@@ -79,7 +79,7 @@ struct CompactionTests {
         #expect(fixture.store.compactStep(limit: 3))
     }
 
-    @Test("the next start completes a compaction after a crash at any step")
+    @Test("the next startup completes a compaction after a crash at any step")
     func resumption() throws {
         let complete = try makeStore()
         try complete.compact(6)

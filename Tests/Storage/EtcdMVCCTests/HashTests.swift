@@ -8,7 +8,7 @@ import Testing
 
 @testable import EtcdMVCC
 
-@Suite("HashKV and damaged databases", .oneAtATime)
+@Suite("HashKV and corrupted databases", .oneAtATime)
 struct HashTests {
     @Test("future and compacted revisions have no hash, except for the compact revision")
     func bounds() throws {
@@ -36,7 +36,8 @@ struct HashTests {
         #expect(try fixture.reader.hashKV(at: 2) == current)
     }
 
-    @Test("the two hashes of a revision that deletes the last key name each other")
+    @Test(
+        "if a revision deletes the last key, its hashes before and after compaction are equivalent")
     func ofEmptiedStore() throws {
         let fixture = try StoreFixture()
         for _ in 0..<2 { try fixture.put("a") }
@@ -118,7 +119,7 @@ struct HashTests {
         }
     }
 
-    @Test("deletions at the compact revision never count, because old releases remove them")
+    @Test("deletions at the compact revision never count, because old releases delete them")
     func deletionAtCompactRevision() throws {
         let fixture = try StoreFixture()
         try fixture.put("a")
@@ -156,13 +157,13 @@ struct HashTests {
         #expect(hash(of: fixture, left) == expected)
     }
 
-    @Test("a damaged page is an error, not a shorter history")
-    func damagedPage() throws {
+    @Test("a corrupted page is an error, not a shorter history")
+    func corruptedPage() throws {
         let fixture = try StoreFixture()
         for number in 0..<200 { try fixture.put("key\(number)") }
         try fixture.backend.commit()
         _ = try fixture.reader.hashKV(at: 0)
-        try fixture.damageRecords()
+        try fixture.corruptRecords()
         func isCorruption(_ error: any Error) -> Bool {
             guard case .corrupt(let reason) = error as? MVCCError else { return false }
             return reason.contains("page")
@@ -186,7 +187,7 @@ struct HashTests {
     }
 
     @Test("a bucket with other records than revisions and key values cannot be opened")
-    func damage() throws {
+    func corruption() throws {
         let good = RevisionKey(Revision(main: 2, sub: 0)).bytes
         let record = KeyValueRecord.make(
             key: Bytes("a"), createRevision: 2, modRevision: 2, version: 1, value: Bytes("v"),
@@ -274,7 +275,8 @@ struct HashTests {
     }
 
     @Test(
-        "any bytes either are a key value or are refused", arguments: 1...4 as ClosedRange<UInt64>)
+        "arbitrary bytes are either decoded as a key-value pair or rejected",
+        arguments: 1...4 as ClosedRange<UInt64>)
     func anyBytes(seed: UInt64) {
         var random = RandomSource(seed: seed)
         let intact = KeyValueRecord.make(

@@ -33,7 +33,7 @@ struct LargeRecordTests {
         let value = Bytes([UInt8](repeating: 7, count: valueBytes))
         for number in 0..<Self.keys {
             _ = try store.put(
-                PutRequest(key: Bytes("key\(number)"), value: value), leases: LeaseBook())
+                PutRequest(key: Bytes("key\(number)"), value: value), leases: FakeLeases())
         }
         try store.backend.commit()
         _ = disk.takePrefetched("/db")
@@ -72,7 +72,7 @@ struct LargeRecordTests {
             of: Bytes("key0"), before: store.reader.currentRevision)
         #expect(try value != nil && requestedValues() == 2)
         let request = DeleteRangeRequest(key: Bytes("key"), rangeEnd: Bytes("kez"), prevKV: true)
-        #expect(try store.deleteRange(request, leases: LeaseBook()).prevKVs.count == Self.keys)
+        #expect(try store.deleteRange(request, leases: FakeLeases()).prevKVs.count == Self.keys)
         #expect(try requestedValues() == Self.keys)
         try store.backend.commit()
         #expect(try requestedValues() == 4)

@@ -45,7 +45,7 @@ struct RevisionBumpTests {
         #expect(try fixture.get("\0", "\0").count == 2)
     }
 
-    @Test("is raised from a compaction that has removed the newest records")
+    @Test("is raised from a compaction that has deleted the newest records")
     func compacted() throws {
         let revision = RevisionKey(Revision(main: 2_000, sub: 0))
         fixture.backend.put(

@@ -16,7 +16,7 @@ struct SavedIndexTests {
     func crashes(mode: CrashMode, seed: UInt64) throws {
         var run = try SavedIndexRun(mode: mode, seed: seed)
         for _ in 0..<1_000 { try run.step() }
-        #expect(run.uses > 3, "too few starts have used a saved index")
+        #expect(run.uses > 3, "too few startups have used a saved index")
     }
 
     @Test("revisions that were written during a save are not used again")
@@ -51,7 +51,7 @@ struct SavedIndexTests {
         #expect(run.uses == 2)
     }
 
-    @Test("the layout of leaves is that of the format's mark")
+    @Test("the layout of leaves matches the version mark of the file format")
     func layout() {
         var index = TreeIndex()
         for number: Int64 in 1...5 {
@@ -64,7 +64,7 @@ struct SavedIndexTests {
         block.append(IndexLeaf(index.root), index.pasts)
         var crc: UInt32 = 0
         _ = block.finish(&crc)
-        // A new layout needs a new mark; otherwise a start would misread older files.
+        // A new layout needs a new mark; otherwise a startup would misread older files.
         #expect("\(IndexFile.mark.text) \(crc)" == "etcdidx2 4112389076")
     }
 
@@ -96,8 +96,8 @@ struct SavedIndexTests {
         }
     }
 
-    @Test("a damaged file is noticed, and the records are read instead")
-    func damage() throws {
+    @Test("a corrupted file is noticed, and the records are read instead")
+    func corruption() throws {
         var run = try SavedIndexRun(mode: .drop, seed: 1)
         for number in 0..<300 { try run.put("key\(number % 200)") }
         try run.saveAll()
@@ -130,7 +130,7 @@ struct SavedIndexTests {
         for number in 0..<300 { try run.put("key\(number % 200)") }
         try run.saveAll()
         let others = try MVCCStore.open(backend: run.backend)
-        let leases = LeaseBook()
+        let leases = FakeLeases()
         leases.reset(others.leaseAttachments())
         _ = try others.deleteRange(DeleteRangeRequest(key: Bytes("key1")), leases: leases)
         try others.beginCompaction(at: others.reader.currentRevision)
@@ -183,12 +183,12 @@ struct SavedIndexRun {
     let disk = SimulatedDisk()
     private(set) var backend: Backend
     private(set) var store: MVCCStore
-    /// Starts that have used a saved index.
+    /// The number of startups that have used a saved index.
     private(set) var uses = 0
     private let mode: CrashMode
     private let changesMin: Int
     private var random: RandomSource
-    private let leases = LeaseBook([1, 2])
+    private let leases = FakeLeases([1, 2])
     private var save: IndexSave?
 
     init(mode: CrashMode, seed: UInt64, changesMin: Int? = nil) throws {

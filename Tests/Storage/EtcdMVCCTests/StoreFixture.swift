@@ -9,7 +9,7 @@ import TestSupport
 import Testing
 
 /// The existing leases, and the lease of each key.
-final class LeaseBook: LeaseAttachments {
+final class FakeLeases: LeaseAttachments {
     var leases: Set<Int64> = []
     private(set) var attached: [Bytes: Int64] = [:]
 
@@ -23,7 +23,7 @@ final class LeaseBook: LeaseAttachments {
     }
 
     func detach(_ key: Bytes, from lease: Int64) {
-        #expect(attached[key] == lease, "detached from a lease it does not hang on")
+        #expect(attached[key] == lease, "detached from a lease to which it is not attached")
         attached[key] = nil
     }
 
@@ -36,7 +36,7 @@ final class LeaseBook: LeaseAttachments {
 final class StoreFixture {
     private let place = TemporaryDirectory()
     var directory: String { place.path }
-    let leases = LeaseBook([1, 2, 3])
+    let leases = FakeLeases([1, 2, 3])
     private(set) var backend: Backend
     private(set) var store: MVCCStore
     private let settings: MVCCStore.Settings
@@ -96,7 +96,7 @@ final class StoreFixture {
 
     /// Sets the position of the last element of every page with records to a place outside of the
     /// page. Headers stay valid, so that the database opens.
-    func damageRecords() throws {
+    func corruptRecords() throws {
         let files = PosixFileSystem()
         let content = try files.contents(of: backend.path)
         let file = try files.open(backend.path, .readWrite, permissions: 0o600)

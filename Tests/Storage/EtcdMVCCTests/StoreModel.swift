@@ -254,7 +254,7 @@ struct StoreModel {
         compacted = main
     }
 
-    /// Removes the records that no revision from `compacted` on needs.
+    /// Deletes the records that no revision from `compacted` on needs.
     mutating func finishCompaction() {
         var newest: [Bytes: Revision] = [:]
         for record in records where record.revision.main <= compacted {

@@ -235,7 +235,7 @@ private struct StoreModelRun {
 
     private mutating func compare<Response: Equatable>(
         _ name: String, model apply: (inout StoreModel) throws(MVCCError) -> Response,
-        store execute: (MVCCStore, LeaseBook) throws(MVCCError) -> Response
+        store execute: (MVCCStore, FakeLeases) throws(MVCCError) -> Response
     ) throws {
         let before = model.revision
         let expected: Result<Response, MVCCError>

@@ -85,7 +85,7 @@ extension [(key: Bytes, value: Bytes?)] {
 private struct WatchRun {
     var random: RandomSource
     let fixture: WatchFixture
-    /// By stream, then by watch id.
+    /// By stream, then by watch ID.
     var watchers: [UInt64: [Int64: ModelWatcher]] = [:]
     /// Requests without a response, in order.
     var requested: [UInt64: [ModelWatcher]] = [:]

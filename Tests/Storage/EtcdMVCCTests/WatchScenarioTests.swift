@@ -12,7 +12,8 @@ struct WatchScenarioTests {
     private static let folder = "testdata/watch"
 
     @Test(
-        "each scenario file plays out as written", arguments: try ScenarioRunner.files(in: folder))
+        "each scenario file produces its expected output",
+        arguments: try ScenarioRunner.files(in: folder))
     func scenario(path: String) throws {
         var stage = WatchStage()
         let mismatches = try ScenarioRunner.run(path) { try stage.execute($0) }

@@ -50,7 +50,7 @@ private let cases: [WatchCase] = [
     WatchCase("a range that ends before its start", .init("b", to: "a"), [rejectedAsEmpty]),
     WatchCase("a negative start", .init("a", from: -1), [rejectedAsCompacted]),
     WatchCase(
-        "a negative start is looked at first",
+        "a negative start is checked first",
         .init("a", to: "a", from: -1), [rejectedAsCompacted]),
     WatchCase(
         "a start that is compacted", .init("a", from: 2),
@@ -78,7 +78,7 @@ private let cases: [WatchCase] = [
         "without deletions", .init("a", to: "c", filters: [.nodelete]),
         ["created 0 @5", "events 0 @6: a=3#6", "events 0 @7: b=2#7"]),
     WatchCase(
-        "without either nothing comes",
+        "with both filters no event is sent",
         .init("a", to: "c", from: 3, filters: [.nodelete, .noput]),
         ["created 0 @5"]),
     WatchCase(
@@ -89,7 +89,7 @@ private let cases: [WatchCase] = [
             "events 0 @6: a=3#6<2#4", "events 0 @7: -a#7<3#6, b=2#7",
         ]),
     WatchCase(
-        "the wish for fragments travels along", .init("b", fragment: true),
+        "the fragment option is passed on", .init("b", fragment: true),
         ["created 0 @5", "events 0 @7 in fragments: b=2#7"]),
 ]
 
@@ -117,7 +117,7 @@ struct WatchTableTests {
         return fixture
     }
 
-    @Test("the server's ids increase from 0, skip used ones and never repeat")
+    @Test("the server's IDs increase from 0, skip used ones and never repeat")
     func ids() {
         let fixture = WatchFixture()
         fixture.open(1)
@@ -137,7 +137,7 @@ struct WatchTableTests {
             ])
     }
 
-    @Test("streams have separate ids")
+    @Test("streams have separate IDs")
     func streamsApart() {
         let fixture = WatchFixture()
         for stream: UInt64 in [1, 2] {

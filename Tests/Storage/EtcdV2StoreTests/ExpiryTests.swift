@@ -100,7 +100,7 @@ struct ExpiryTests {
         #expect(try store.put("/k", "v", expires: first).node.expiration == first)
     }
 
-    @Test("removing a directory removes the expirations in it")
+    @Test("deleting a directory deletes the expirations in it")
     func trees() throws {
         let store = V2Store()
         try store.put("/d/e/f", "1", expires: time(5))

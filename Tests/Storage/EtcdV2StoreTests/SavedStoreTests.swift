@@ -125,7 +125,7 @@ struct SavedStoreTests {
         #expect(store.save() == before)
     }
 
-    @Test("a damaged file causes no crash")
+    @Test("a corrupted file causes no crash")
     func corrupted() {
         var random = RandomSource(seed: 7)
         for _ in 0..<3_000 {

@@ -1,4 +1,4 @@
-//  Logs that are truncated, zeroed or changed at every position: repaired exactly if a crash can be
+//  WALs that are truncated, zeroed or changed at every position: repaired exactly if a crash can be
 //  the cause, and otherwise rejected with the position.
 
 import EtcdProto
@@ -96,7 +96,7 @@ import Testing
         return end % 512 != 0 && end % 512 < 8
     }
 
-    @Test func damageBeforeTheLastSegmentIsNeverRepaired() throws {
+    @Test func corruptionBeforeTheLastSegmentIsNeverRepaired() throws {
         let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try fixture.create()
         for number in 1...40 as ClosedRange<UInt64> {
@@ -170,7 +170,7 @@ import Testing
     }
 
     @Test(arguments: [false, true], [8, 512, 2_048])
-    func zerosBeforeALaterWriteAreDamage(lags: Bool, count: Int) throws {
+    func zerosBeforeALaterWriteAreCorruption(lags: Bool, count: Int) throws {
         let fixture = try CorruptionTests.busyFixture(lags: lags)
         let whole = fixture.tail
         let offsets = frameOffsets(whole)
@@ -190,7 +190,7 @@ import Testing
         }
     }
 
-    @Test func anySectorsOfTheWritesSinceTheLastSyncMayBeLost() throws {
+    @Test func anySectorsOfTheWritesSinceTheLastFsyncMayBeLost() throws {
         let fixture = try CorruptionTests.busyFixture(lags: true)
         let synced = fixture.tail
         let wal = try fixture.open().0
@@ -216,7 +216,7 @@ import Testing
         }
     }
 
-    @Test func aLogInATornValueIsNoLaterWrite() throws {
+    @Test func walRecordsInATornValueAreNotTakenForALaterWrite() throws {
         let inner = try CorruptionTests.busyFixture(lags: false).tail
         for shift in 0..<8 {
             var fixture = try CorruptionTests.fixture()
@@ -245,7 +245,7 @@ import Testing
     }
 
     @Test(arguments: [8, 1_000])
-    func aLastSegmentWithDataButWithoutItsHeadIsDamage(zeros: Int) throws {
+    func aLastSegmentWithDataButWithoutItsHeadIsCorruption(zeros: Int) throws {
         let fixture = try Self.twoSegments(tail: [UInt8](repeating: 0, count: zeros) + [1])
         let error = #expect(throws: WALError.self) { try fixture.open() }
         #expect(
@@ -267,7 +267,7 @@ import Testing
     }
 
     @Test(arguments: [(5, [1, 2, 3, 4, 6]), (6, [1, 2, 3, 4, 5, 7])] as [(UInt64, [UInt64])])
-    func aSalvageOmitsWhatADamagedEntryHasReplaced(corrupted: UInt64, kept: [UInt64]) throws {
+    func aSalvageOmitsWhatACorruptedEntryHasReplaced(corrupted: UInt64, kept: [UInt64]) throws {
         let fixture = WALFixture()
         let wal = try fixture.create()
         let marker = [UInt8](repeating: 0xAB, count: 16)
@@ -288,7 +288,7 @@ import Testing
         #expect(salvage.entries.map(\.index.rawValue) == kept)
     }
 
-    /// Creates a log with content that `append` would not write.
+    /// Creates a WAL with content that `append` would not write.
     private static func write(_ entries: [Entry], _ state: HardState, to fixture: WALFixture) throws
     {
         try WAL.create(
@@ -298,7 +298,7 @@ import Testing
         ).close()
     }
 
-    @Test func aLogThatEndsBeforeItsCommitIsRejected() throws {
+    @Test func aWALThatEndsBeforeItsCommitIndexIsRejected() throws {
         let fixture = WALFixture()
         try Self.write(entries(1...2), state(1, commit: 7), to: fixture)
         let error = #expect(throws: WALError.self) { try fixture.contents() }
@@ -312,7 +312,7 @@ import Testing
         #expect(error?.description.contains("entry 3 follows entry 1") == true)
     }
 
-    @Test func anEmptyDirectoryIsNoLog() throws {
+    @Test func anEmptyDirectoryIsNotAWAL() throws {
         let fixture = WALFixture()
         #expect(try !WAL.exists(fileSystem: fixture.disk, directory: WALFixture.directory))
         #expect(throws: WALError.self) { try fixture.validSnapshots() }

@@ -21,7 +21,7 @@ import Testing
         [UInt8](try Data(contentsOf: directory.appending(path: name)))
     }
 
-    /// A log directory with the file, in the size that etcd leaves.
+    /// A WAL directory with the file, in the size that etcd leaves.
     static func fixture() throws -> WALFixture {
         let fixture = WALFixture(segmentBytes: 64_000)
         try fixture.disk.createDirectory(WALFixture.directory, permissions: 0o700)

@@ -11,7 +11,7 @@ import Testing
 @testable import EtcdWAL
 
 @Suite(.oneAtATime) struct OrderTests {
-    @Test func aCrashDuringCreationLeavesACompleteLogOrNone() throws {
+    @Test func aCrashDuringCreationLeavesACompleteWALOrNone() throws {
         let fixture = WALFixture()
         fixture.disk.intercept = { _ in
             let copy = SimulatedDisk(copying: fixture.disk)
@@ -39,8 +39,8 @@ import Testing
         #expect(other.tail == fixture.tail)
     }
 
-    /// A directory that has a disk of its own can be neither removed nor replaced.
-    @Test func aLogIsCreatedInTheDirectoryThatIsThere() throws {
+    /// A directory that has a disk of its own can be neither deleted nor replaced.
+    @Test func aWALIsCreatedInTheExistingDirectory() throws {
         let directory = TemporaryDirectory()
         let root = directory.path
         let fileSystem = PosixFileSystem()
@@ -67,7 +67,7 @@ import Testing
         }
     }
 
-    @Test func aLogHasItsFirstEntriesAsSoonAsItIsThere() throws {
+    @Test func aWALHasItsFirstEntriesAsSoonAsItExists() throws {
         let fixture = WALFixture()
         let wal = try WAL.create(
             fileSystem: fixture.disk, directory: WALFixture.directory,
@@ -85,7 +85,7 @@ import Testing
         #expect(fixture.tail == other.tail)
     }
 
-    @Test func unsyncedEntriesOfAKilledProcessAreSyncedBeforeUse() throws {
+    @Test func entriesOfAKilledProcessAreFsyncedBeforeUse() throws {
         let fixture = WALFixture()
         let wal = try fixture.create()
         try wal.append(entries: entries(1...3), hardState: nil, mustSync: false)
@@ -95,7 +95,7 @@ import Testing
         #expect(try fixture.open().1.entries == entries(1...3))
     }
 
-    @Test func syncedEntriesSurviveAPowerLossAtAnyTime() throws {
+    @Test func fsyncedEntriesSurviveAPowerLossAtAnyTime() throws {
         for count in 1...30 as ClosedRange<UInt64> {
             let fixture = WALFixture(segmentBytes: 700)
             let wal = try fixture.create()

@@ -9,7 +9,7 @@ import TestSupport
 import Testing
 
 @Suite(.oneAtATime) struct RoundTripTests {
-    @Test func aNewLogHasOnlyItsHead() throws {
+    @Test func aNewWALHasOnlyItsHead() throws {
         let fixture = WALFixture()
         let wal = try fixture.create()
         #expect(fixture.segments == ["0000000000000000-0000000000000000.wal"])
@@ -23,7 +23,7 @@ import Testing
         #expect(try fixture.validSnapshots() == [WALSnapshot(index: 0, term: 0)])
     }
 
-    @Test func aBatchIsOneWriteAndOneSync() throws {
+    @Test func aBatchIsOneWriteAndOneFsync() throws {
         let fixture = WALFixture()
         let wal = try fixture.create()
         // The first append also writes zeros ahead.
@@ -132,7 +132,7 @@ import Testing
         #expect(error?.description.contains(WALFixture.directory) == true)
     }
 
-    @Test func twoProcessesCannotOpenALog() throws {
+    @Test func twoProcessesCannotOpenAWAL() throws {
         let fixture = WALFixture()
         let wal = try fixture.create()
         let error = #expect(throws: WALError.self) { try fixture.open() }
@@ -141,7 +141,7 @@ import Testing
         _ = try fixture.open()
     }
 
-    @Test func aClosedLogRejectsWrites() throws {
+    @Test func aClosedWALRejectsWrites() throws {
         let fixture = WALFixture()
         let wal = try fixture.create()
         wal.close()

@@ -78,7 +78,7 @@ import Testing
     }
 
     @Test(arguments: [(1_000, 1), (20_000, 3), (40_000, 0)])
-    func zerosShareTheSyncOfASmallAppend(bytes: Int, zeroWrites: Int) throws {
+    func zerosShareTheFsyncOfASmallAppend(bytes: Int, zeroWrites: Int) throws {
         let fixture = WALFixture(segmentBytes: 1 << 20)
         let wal = try fixture.create()
         var operations: [DiskOperation] = []
@@ -130,7 +130,7 @@ import Testing
         #expect(fixture.prepared?.current.count == 3 * step)
     }
 
-    @Test func leftOverPreparationsAreRemovedAtTheStart() throws {
+    @Test func leftOverPreparedSegmentsAreDeletedAtStartup() throws {
         let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try SegmentTests.filled(fixture)
         try wal.prepareWholeSegment()
@@ -234,7 +234,7 @@ import Testing
         #expect(try fixture.contents().entries == entries(1...3))
     }
 
-    @Test func afterAFailedSyncWritesAreRejected() throws {
+    @Test func afterAFailedFsyncWritesAreRejected() throws {
         let fixture = WALFixture()
         let wal = try fixture.create()
         fixture.disk.syncsBeforeFailure = 0

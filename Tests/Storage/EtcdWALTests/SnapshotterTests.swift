@@ -1,4 +1,4 @@
-//  Snapshot files: the latest valid one is loaded, damaged ones are renamed, and old ones purged.
+//  Snapshot files: the latest valid one is loaded, corrupted ones are renamed, and old ones purged.
 
 import EtcdProto
 import EtcdWAL
@@ -35,7 +35,7 @@ import Testing
             + ".snap"
     }
 
-    @Test func theLatestSnapshotInTheLogIsLoaded() throws {
+    @Test func theLatestSnapshotInTheWALIsLoaded() throws {
         for index in [10, 20, 300] as [UInt64] { try snapshotter.save(snapshot(index)) }
         #expect(try disk.list("/snap") == [name(10), name(20), name(300)])
         #expect(try snapshotter.loadNewest(matching: records(0, 10, 20)) == snapshot(20))
@@ -79,7 +79,7 @@ import Testing
         #expect(info.permissions & 0o777 == 0o600)
     }
 
-    @Test func damagedFilesAreRenamed() throws {
+    @Test func corruptedFilesAreRenamed() throws {
         try snapshotter.save(snapshot(10))
         try snapshotter.save(snapshot(20))
         let path = "/snap/\(name(20))"
@@ -101,7 +101,7 @@ import Testing
         }
     }
 
-    @Test func leftOversAreRemoved() throws {
+    @Test func leftOverFilesAreDeleted() throws {
         try snapshotter.save(snapshot(10))
         for name in ["tmp-0000000000000001-0000000000000014", "tmp123", "db.tmp.7", "db"] {
             try disk.write([], to: "/snap/\(name)")
@@ -138,7 +138,7 @@ import Testing
         #expect(try disk.list("/snap") == kept.sorted())
     }
 
-    @Test func aFileThatIsNotInTheLogDoesNotReplaceOthers() throws {
+    @Test func aFileThatIsNotInTheWALDoesNotReplaceOthers() throws {
         try snapshotter.save(snapshot(10))
         try snapshotter.save(snapshot(20))
         let restarted = Snapshotter(fileSystem: disk, directory: "/snap")

@@ -1,4 +1,4 @@
-//  A log on a simulated disk, and its entries.
+//  A WAL on a simulated disk, and its entries.
 
 import EtcdProto
 import EtcdWAL
@@ -11,7 +11,7 @@ extension WAL {
         while canPrepareNextSegment { try prepareNextSegment() }
     }
 
-    /// Examines and opens a log.
+    /// Examines and opens a WAL.
     static func open(
         fileSystem: any FileSystem, directory: String, at start: WALSnapshot, segmentBytes: Int
     ) throws(WALError) -> (WAL, WALContents) {

@@ -1,4 +1,4 @@
-//  The scrub of an open log finds damage to what a start needs, and nothing else.
+//  The scrub of an open WAL finds corruption in the files that a startup needs, and nothing else.
 
 import EtcdWAL
 import Raft
@@ -36,7 +36,7 @@ import Testing
         return nil
     }
 
-    @Test("a changed, shortened, emptied or missing segment is damage")
+    @Test("a changed, shortened, emptied or missing segment is reported as corruption")
     func segments() throws {
         for path in fixture.segments.map(fixture.path) {
             let intact = try fixture.disk.contents(of: path)
@@ -53,7 +53,7 @@ import Testing
         #expect(try finding() == nil)
     }
 
-    @Test("a changed type of a record is damage, although no checksum covers it")
+    @Test("a changed record type is reported as corruption, although no checksum covers it")
     func types() throws {
         for path in fixture.segments.map(fixture.path) {
             let intact = try fixture.disk.contents(of: path)
@@ -68,14 +68,14 @@ import Testing
         }
     }
 
-    @Test("a changed snapshot file is damage to the applied state")
+    @Test("a changed snapshot file is reported as corruption of the applied state")
     func snapshotFile() throws {
         let name = try #require(try fixture.disk.list("/snap").first)
         fixture.disk["/snap/\(name)"]?[14] ^= 1
         #expect(try finding() == .database)
     }
 
-    @Test("an unreadable sector is damage, but other errors are not")
+    @Test("an unreadable sector is reported as corruption, but other errors are not")
     func errors() throws {
         fixture.disk.interceptRead = { _ in .inputOutput }
         #expect(try finding() == .log)
@@ -83,7 +83,7 @@ import Testing
         #expect(throws: FileError.self) { try finding() }
     }
 
-    @Test("appends, and files that are removed or reused during a pass, are no damage")
+    @Test("appends, and files that are deleted or reused during a pass, are not corruption")
     func noFalseAlarm() throws {
         var last: UInt64 = 41
         let found = try finding {

@@ -1,4 +1,4 @@
-// A real bbolt for the tests of this module (see README.md): makes, checks, sums up and changes
+// A real bbolt for the tests of this module (see README.md): creates, checks, hashes and changes
 // database files.
 package main
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Records what a real etcd answers: writes *.txt and saved-store.json beside itself.
+"""Records the responses of a real etcd: writes *.txt and saved-store.json beside itself.
 
 Needs /usr/bin/etcd 3.4 or 3.5 and ports 23791 and 23801 of the loopback interface. The store's
 first three changes (the member's own records under /0) are made up by the test.
@@ -18,7 +18,7 @@ import time
 from urllib.parse import quote, urlencode
 
 CLIENT, PEER = 23791, 23801
-# Everything that JSON escapes, and bytes that are no UTF-8.
+# Everything that JSON escapes, and bytes that are not valid UTF-8.
 ODD_BYTES = ("\x08\x0c\n\r\t\x01\x7f<>&\xe2\x80\xa8\xe2\x80\xa9\xff\xed\xa0\x80\"\\"
              "\xf0\x9f\x98\x80")
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -63,7 +63,7 @@ class Etcd:
 
 
 class Watch(threading.Thread):
-    """Sends what it hears to a queue."""
+    """Puts the events that it receives into a queue."""
 
     def __init__(self, path, fields):
         super().__init__(daemon=True)
@@ -82,7 +82,7 @@ class Watch(threading.Thread):
         lines = []
         while not self.lines.empty():
             line = self.lines.get()
-            # etcd sends a removal twice to a stream on the removed key itself.
+            # etcd sends a deletion twice to a stream on the deleted key itself.
             if not lines or lines[-1] != line:
                 lines.append(line)
         return b"".join(lines)
@@ -114,7 +114,7 @@ class Recorder:
         self.block("HEARD", name, {}, self.watches[name].heard() or b"nothing\n")
 
     def statistics(self):
-        """All counters but those of reads: etcd reads on its own account as well."""
+        """All counters but those of reads: etcd also counts its internal reads."""
         connection = http.client.HTTPConnection("127.0.0.1", CLIENT, timeout=10)
         connection.request("GET", "/v2/stats/store")
         counters = connection.getresponse().read().split(b",", 2)[2]

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Records what a real etcd answers: writes *.txt and *.db beside itself.
+"""Records the responses of a real etcd: writes *.txt and *.db beside itself.
 
 usage: record.py ETCD_3_4 ETCD_3_5
 
@@ -94,7 +94,7 @@ class Etcd:
                           separators=(",", ":"))
 
     def plain(self, node):
-        """Without what differs between members."""
+        """Omits the fields that differ between members."""
         if isinstance(node, list):
             return [self.plain(value) for value in node]
         if not isinstance(node, dict):
@@ -140,7 +140,7 @@ def hash_at(revision=0):
 RULES = [
     "A fresh store is at revision 1.",
     get("a", "\0"), hash_at(),
-    "Every write makes one revision; a delete of nothing makes none.",
+    "Every write creates one revision, except for a delete that matches no key.",
     put("a", "1"), put("b", "2"), put("a", "3", prev_kv=True), delete("nothing"), get("a", "c"),
     delete("a", prev_kv=True), put("a", "4", prev_kv=True), get("a"), hash_at(),
     "Older revisions stay readable.",
@@ -160,7 +160,7 @@ SELECTIONS = [
     "Keys with versions, creations, changes and values in different orders.",
     put("p1", "e"), put("p2", "a"), put("p3", "d"), put("p4", "b"), put("p5", "c"),
     put("p2", "z"), put("p2", "y"), put("p4", "x"), put("p5", "c2"),
-    "The count ignores the limit, more tells that it was reached.",
+    "The count ignores the limit. The field `more` shows that keys were left out.",
     get("p", "q", limit=2), get("p", "q", limit=5), get("p", "q", count_only=True),
     get("p", "q", count_only=True, limit=1), get("p", "q", limit=2, revision=4),
     "Keys only.",
@@ -168,7 +168,7 @@ SELECTIONS = [
     "Every order.",
 ]
 for target in ("VERSION", "CREATE", "MOD", "VALUE"):
-    # Of equal versions the order is not defined; the keys here have three of them.
+    # The order of keys with equal versions is undefined. These keys have three different versions.
     end = "p4" if target == "VERSION" else "q"
     start = "p2" if target == "VERSION" else "p"
     for order in ("ASCEND", "DESCEND"):
@@ -179,7 +179,7 @@ SELECTIONS += [
     "A target without a direction sorts what the limit has left.",
     get("p", "q", sort_target="VALUE", limit=3), get("p", "q", sort_target="CREATE", limit=3),
     get("p", "q", sort_target="VALUE"),
-    "Filters come before the limit; the count does not know them.",
+    "Filters come before the limit; the count ignores them.",
     get("p", "q", min_mod_revision=7), get("p", "q", max_mod_revision=8, limit=1),
     get("p", "q", min_create_revision=3, max_create_revision=5, limit=2),
     get("p", "q", min_create_revision=3, max_mod_revision=9, sort_target="MOD",
@@ -213,7 +213,7 @@ for result in ("EQUAL", "NOT_EQUAL", "GREATER", "LESS"):
     TRANSACTIONS.append(txn([compare("VERSION", result, "absent", version=0)]))
     TRANSACTIONS.append(txn([compare("MOD", result, "b")]))
 TRANSACTIONS += [
-    "A comparison over a range holds for every key in it, or for the zero of an absent one.",
+    "A comparison over a range holds for every key in it, or for zero values if it is empty.",
     txn([compare("VERSION", "GREATER", "a", "z", version=0)]),
     txn([compare("VERSION", "EQUAL", "a", "z", version=1)]),
     txn([compare("VERSION", "EQUAL", "x", "z", version=0)]),
@@ -227,7 +227,7 @@ TRANSACTIONS += [
     get("m", "p"),
     "A branch without changes makes no revision.",
     txn([], [get("a", "z"), delete("nothing")]),
-    "What is refused is refused before anything is written.",
+    "A rejected transaction writes nothing.",
     txn([], [put("x", "1"), get("a", revision=999)]),
     txn([], [put("x", "1"), put("y", "", ignore_value=True)]),
     txn([], [put("x", "1"), put("y", "1", lease=99)]),
@@ -280,7 +280,7 @@ def run(binary, items, keep):
     lines, revision = [], 1
     for item in items:
         if item == "compact here":
-            # Some way back, and not exactly on a deletion, where releases differ.
+            # An earlier revision, but not that of a deletion, where releases differ.
             item = ("compact", {"revision": revision - 40, "physical": True})
             while json.loads(etcd.call("range", get("/", "0", revision=item[1]["revision"],
                                                     min_mod_revision=item[1]["revision"],
