@@ -40,7 +40,7 @@ struct ForwardingTests {
         return response.kvs.first?.value.text
     }
 
-    @Test("only serializable reads without a token are repeated, until a write of the key")
+    @Test("only serializable reads without a token are cached, until their key is written")
     func cache() async throws {
         try await ProxyFixture.run(
             [
@@ -60,7 +60,7 @@ struct ForwardingTests {
         }
     }
 
-    @Test("a serializable read with an outdated response is repeated as a linearizable one")
+    @Test("a serializable read with an outdated response is retried as a linearizable one")
     func order() async throws {
         try await ProxyFixture.run(
             [
@@ -83,7 +83,7 @@ struct ForwardingTests {
         }
     }
 
-    @Test("unknown fields, tokens, errors and streams pass the proxy")
+    @Test("unknown fields, tokens, errors and streams pass through the proxy")
     func unchanged() async throws {
         // Field 100 of a later release.
         let later = OpaqueMessage([0xA2, 0x06, 1, 7])
@@ -146,8 +146,8 @@ struct ForwardingTests {
         fixture.client.open(.keepAlive, LeaseKeepAliveRequest(id: id))
     }
 
-    @Test("a request does not receive the response to an earlier renewal of its lease")
-    func freshRenewals() async throws {
+    @Test("a request does not receive the response to an earlier keep-alive of its lease")
+    func freshKeepAlives() async throws {
         let count = Counter()
         try await ProxyFixture.run([
             keepAlivePath: { call, _ in
@@ -163,8 +163,8 @@ struct ForwardingTests {
         }
     }
 
-    @Test("renewals continue after a loss, without those of clients that have disconnected")
-    func lostRenewals() async throws {
+    @Test("keep-alives resume after a lost stream, except those of disconnected clients")
+    func lostKeepAlives() async throws {
         let count = Counter()
         try await ProxyFixture.run([
             keepAlivePath: { call, message in
@@ -190,7 +190,7 @@ struct ForwardingTests {
     }
 
     @Test("all clients renew their leases over one call")
-    func renewals() async throws {
+    func keepAlives() async throws {
         try await ProxyFixture.run([
             keepAlivePath: { call, message in
                 let id = (try? LeaseKeepAliveRequest(decoding: message))?.id ?? 0

@@ -22,7 +22,7 @@ struct KeyNamespaceTests {
         #expect(KeyNamespace(.empty).end([0]) == [0])
     }
 
-    @Test("a transaction is converted with all its parts, and its response back")
+    @Test("a transaction gets the prefix in all its parts, and its response loses it")
     func txn() throws {
         let put = RequestOp(request: .put(PutRequest(key: Bytes("p"))))
         let inner = TxnRequest(success: [put])
@@ -35,7 +35,7 @@ struct KeyNamespaceTests {
                     request: .deleteRange(DeleteRangeRequest(key: Bytes("d"), rangeEnd: [0]))),
             ])
         guard case .txn(let converted) = namespace.toCluster(.txn(request)) else {
-            Issue.record("another request")
+            Issue.record("the request is not a transaction")
             return
         }
         #expect(converted.compare.first?.key == Bytes("app/c"))
@@ -52,7 +52,7 @@ struct KeyNamespaceTests {
             ResponseOp(response: .put(PutResponse(prevKV: KeyValue(key: Bytes("app/p"))))),
         ])
         guard case .txn(let shown) = namespace.fromCluster(.txn(response)) else {
-            Issue.record("another response")
+            Issue.record("the response is not a transaction")
             return
         }
         #expect(shown.responses.first?.response?.range?.kvs.first?.key == Bytes("r"))

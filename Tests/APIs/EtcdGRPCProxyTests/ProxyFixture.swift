@@ -91,7 +91,7 @@ final class ScriptedWatches: Sendable {
         var revision: Int64
         var events: [Event] = []
         var created: [Created] = []
-        /// By id, which is the position in `created`.
+        /// By ID, which is the position in `created`.
         var open: [Int64: NIOLoopBound<ServedCall>] = [:]
         var droppedProgressRequests = 0
     }

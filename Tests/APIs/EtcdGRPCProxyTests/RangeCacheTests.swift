@@ -1,4 +1,4 @@
-//  Repeated responses to serializable ranges.
+//  The cache of responses to serializable ranges.
 
 import EtcdProto
 import NIOCore
@@ -25,7 +25,7 @@ struct RangeCacheTests {
     private var kept: [Bool] { [one, some, all].map { cache.response(to: $0) != nil } }
 
     @Test(
-        "a write removes the responses that contain its keys",
+        "a write evicts the responses that contain its keys",
         arguments: [
             (KeySpan(Bytes("b")), [false, false, true]),
             (KeySpan(Bytes("a")), [true, false, true]),
@@ -42,7 +42,7 @@ struct RangeCacheTests {
         #expect(kept == expected)
     }
 
-    @Test("a response from before the latest write is not repeated")
+    @Test("a response from before the latest write is not served from the cache")
     func late() {
         cache.remove([KeySpan(Bytes("b"))], revision: 6)
         fill(revision: 5)
@@ -62,7 +62,7 @@ struct RangeCacheTests {
         #expect(cache.response(to: one, now: now + .seconds(10)) == nil)
     }
 
-    @Test("a full cache starts over")
+    @Test("a full cache is emptied")
     func bounds() {
         for number in 0...RangeCache.entriesMax {
             cache.add(

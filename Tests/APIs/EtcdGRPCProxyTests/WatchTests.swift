@@ -118,7 +118,7 @@ struct WatchTests {
     }
 
     @Test(
-        "a watch that starts in the future receives no earlier progress of the one that it shares")
+        "a watch from a future revision receives no earlier progress from the shared watch")
     func futureStart() async throws {
         try await run { fixture in
             let current = try await fixture.watch(
@@ -150,7 +150,7 @@ struct WatchTests {
         }
     }
 
-    @Test("a request for progress that the member drops is repeated")
+    @Test("a progress request that the member drops is retried")
     func droppedProgress() async throws {
         try await run { fixture in
             let stream = try await fixture.watch(WatchCreateRequest(key: key))
@@ -160,7 +160,7 @@ struct WatchTests {
         }
     }
 
-    @Test("no client misses an event that an old member sends after the progress beyond it")
+    @Test("no client misses an event that an old member sends after a later progress notification")
     func earlyProgress() async throws {
         try await run { fixture in
             let requesting = try await fixture.watch(WatchCreateRequest(key: key))
@@ -175,7 +175,7 @@ struct WatchTests {
         }
     }
 
-    @Test("a watch that resumes on a member that lags behind is not in its future")
+    @Test("a watch that resumes on a lagging member skips the revisions before its creation")
     func laggingMember() async throws {
         try await run { fixture in
             let stream = try await fixture.watch(WatchCreateRequest(key: key))
@@ -189,7 +189,7 @@ struct WatchTests {
         }
     }
 
-    @Test("a watch with a long history leaves the stream of the current ones")
+    @Test("a watch with a long history moves off the stream of the synced watches")
     func longHistory() async throws {
         try await run { fixture in
             watches.set(revision: 5_000)

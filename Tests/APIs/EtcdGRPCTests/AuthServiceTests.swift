@@ -1,5 +1,5 @@
-//  Logins and tokens over gRPC: the order of responses, tokens that a member does not know yet, and
-//  changed passwords.
+//  Authentication and tokens over gRPC: the order of responses, tokens that a member does not know
+//  yet, and changed passwords.
 
 import EtcdProto
 import EtcdRequestDispatch
@@ -27,11 +27,11 @@ struct AuthServiceTests {
     }
 
     @Test("a token permits what its user may read, and nothing else")
-    func logins() throws {
+    func tokenPermissions() throws {
         let fixture = try ServiceFixture()
         _ = try fixture.put("a", "1")
         try fixture.enableAuth()
-        let token = try #require(try fixture.login("u"))
+        let token = try #require(try fixture.authenticate("u"))
         let stream = try fixture.begin(Self.range, RangeRequest(key: Bytes("a")), token: token)
         fixture.member.run()
         let found = try fixture.client.take(RangeResponse.self, stream: stream)
@@ -60,7 +60,7 @@ struct AuthServiceTests {
     func anonymousStreams(path: String, timeouts: Int) throws {
         let fixture = try ServiceFixture()
         try fixture.enableAuth()
-        let token = try #require(try fixture.login("u"))
+        let token = try #require(try fixture.authenticate("u"))
         for fields in Array(repeating: [(String, String)](), count: 6) + [[("token", token)]] {
             let stream = fixture.newStream()
             try fixture.client.open(path, stream: stream, fields: fields)
@@ -101,7 +101,7 @@ struct AuthServiceTests {
             ]
             #expect(results.allSatisfy { $0.contains("user name is empty") == isOn })
         }
-        let token = try #require(try fixture.login("u"))
+        let token = try #require(try fixture.authenticate("u"))
         let stream = try fixture.begin(
             "/etcdserverpb.Maintenance/Status", StatusRequest(), token: token)
         fixture.member.run()
@@ -119,14 +119,14 @@ struct AuthServiceTests {
     }
 
     @Test("the permissions at the time of the response apply to a linearizable read")
-    func judgedLate() throws {
+    func permissionsAtResponse() throws {
         let fixture = try ServiceFixture()
         _ = try fixture.put("z", "1")
         try fixture.enableAuth()
-        let (root, user) = (try fixture.login("root"), try fixture.login("u"))
+        let (root, user) = (try fixture.authenticate("root"), try fixture.authenticate("u"))
         let grant = AuthRoleGrantPermissionRequest(
             name: "r", perm: Permission(permType: .read, key: Bytes("z")))
-        // The grant is in the log, but not applied, when the read arrives.
+        // The grant is in the Raft log, but not applied, when the read arrives.
         _ = try fixture.member.handler.auth.propose(
             .authRoleGrantPermission(grant), context: CallContext(token: root),
             address: ReplyAddress(port: fixture.member.dispatchers.all[0], token: .max)
@@ -142,7 +142,7 @@ struct AuthServiceTests {
     func order() throws {
         let fixture = try ServiceFixture()
         try fixture.enableAuth()
-        let token = try #require(try fixture.login("u"))
+        let token = try #require(try fixture.authenticate("u"))
         let stream = fixture.newStream()
         try fixture.client.open(Self.watch, stream: stream, fields: [("token", token)])
         for key in ["a", "z", "a", "y", "z", "a"] {

@@ -40,7 +40,7 @@ extension RecipeFixture {
     }
 
     @Test("other candidates wait, and those that disconnect leave the queue")
-    func letsWait() throws {
+    func queuesCandidates() throws {
         let fixture = try RecipeFixture(leases: [1, 2, 3])
         _ = fixture.campaign(1, "a")
         let second = fixture.campaign(2, "b")
@@ -57,7 +57,7 @@ extension RecipeFixture {
     }
 
     @Test("only the leader can proclaim a value")
-    func takesProclamations() throws {
+    func proclaims() throws {
         let fixture = try RecipeFixture(leases: [1])
         _ = fixture.campaign(1, "a")
         func proclaim(_ leader: String) -> RecordingResponder {
@@ -74,7 +74,7 @@ extension RecipeFixture {
     }
 
     @Test("a resignation without leadership has no effect")
-    func resignsInVain() throws {
+    func resignsWithoutLeadership() throws {
         let fixture = try RecipeFixture(leases: [1])
         _ = fixture.campaign(1, "a")
         let wrong = fixture.gateway.post(
@@ -85,7 +85,7 @@ extension RecipeFixture {
     }
 
     @Test("observers receive every change and every new leader")
-    func tellsObservers() throws {
+    func notifiesObservers() throws {
         let fixture = try RecipeFixture(leases: [1, 2])
         let observer = fixture.gateway.post("/v3/election/observe", "{\"name\":\"ZQ==\"}")
         #expect(observer.status == nil)

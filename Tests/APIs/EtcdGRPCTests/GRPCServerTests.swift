@@ -51,7 +51,7 @@ struct GRPCServerTests {
     private func connect(
         memberStatus: any MemberStatusSource = TestMemberStatus()
     ) throws -> (GRPCTestClient, NIOLoopBound<Held>) {
-        // The connection creates its event loop, and the box is made afterwards.
+        // The box is filled later, when the connection has created its event loop.
         let box = HeldBox()
         let connection = try GRPCTestClient(
             [

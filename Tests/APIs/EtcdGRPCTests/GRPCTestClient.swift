@@ -125,7 +125,7 @@ final class GRPCTestClient {
 
     /// Opens a call.
     ///
-    /// - Parameter encoded: further fields that are no text.
+    /// - Parameter encoded: further fields that are not text.
     func open(
         _ path: String, stream: Int, method: String = "POST", type: String = "application/grpc",
         fields: [(String, String)] = [], encoded: [UInt8] = [], ends: Bool = false

@@ -12,7 +12,7 @@ import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdGRPC
 
-/// The gateway of a single member, called like from a connection.
+/// The gateway of a single member, which is called as a connection would call it.
 final class GatewayFixture {
     let member: LoneMember
     let table: MethodRegistry

@@ -202,7 +202,9 @@ private final class RecordingWriter: WebSocketWriter {
             ("GET", "/v3//watch", "13", 301, "<a href=\"/v3/watch\">Moved Permanently</a>.\n\n"),
             ("GET", "/v3", "13", 301, "<a href=\"/v3/\">Moved Permanently</a>.\n\n"),
         ])
-    func improper(method: String, path: String, version: String, status: Int, body: String) throws {
+    func invalidHandshakes(method: String, path: String, version: String, status: Int, body: String)
+        throws
+    {
         let fixture = try GatewayFixture()
         let responder = RecordingResponder(fixture.member.loop)
         var fields = Self.fields

@@ -72,7 +72,7 @@ import Testing
                 "invalid character 'x' looking for beginning of value"
             ),
         ])
-    func wordsRejections(
+    func formatsErrors(
         path: String, body: String, status: Int, code: Int, message: String
     ) throws {
         for release in [SemanticVersion.etcd35, .etcd36] {
@@ -104,8 +104,8 @@ import Testing
         #expect(response.body == GatewayFixture.error(3, message, of: release))
     }
 
-    @Test("a missing login has a header field of its own from etcd 3.6 on")
-    func wantsLogin() throws {
+    @Test("the response to missing credentials has its own header field from etcd 3.6 on")
+    func requiresCredentials() throws {
         for (release, fields) in [(SemanticVersion.etcd35, []), (.etcd36, ["invalid token"])] {
             let fixture = try GatewayFixture(
                 [
@@ -325,7 +325,7 @@ import Testing
         #expect(responder.isFinished)
     }
 
-    @Test("very many watch requests wait for no timer")
+    @Test("a large number of watch requests is served without waiting for a timer")
     func manyWatches() throws {
         let fixture = try GatewayFixture()
         let (responder, sink) = try #require(fixture.open("/v3/watch"))

@@ -36,7 +36,7 @@ struct HealthServiceTests {
         service.set(nil, for: .writes, .silent)
         #expect(try client.responses().isEmpty)
         service.set("the disk is full", for: .writes, .silent)
-        // The end of another cause changes nothing.
+        // Clearing a different cause does not change the status.
         service.set(nil, for: .defragmentation, .silent)
         #expect(try client.responses() == ["message 0802"])
         #expect(

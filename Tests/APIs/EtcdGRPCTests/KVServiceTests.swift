@@ -105,7 +105,7 @@ struct KVServiceTests {
     func unreadableRanges() throws {
         let fixture = try ServiceFixture()
         _ = try fixture.put("a")
-        /// Returns the number of new log entries, and the response.
+        /// Returns the number of new Raft log entries, and the response.
         func txn(_ revision: Int64) throws -> String {
             let range = RangeRequest(key: Bytes("a"), revision: revision)
             let before = fixture.member.handler.status.applied
@@ -131,7 +131,7 @@ struct KVServiceTests {
     }
 
     @Test("the request of a client that disconnects or times out is unregistered")
-    func forgotten() throws {
+    func unregistered() throws {
         let fixture = try ServiceFixture()
         let handler = fixture.member.handler
         let put = PutRequest(key: Bytes("a"))
@@ -177,7 +177,7 @@ struct KVServiceTests {
         #expect(fixture.member.registry.count == 0)
     }
 
-    @Test("ranges of one loop iteration share a ReadIndex request, and each has its own end")
+    @Test("ranges of one loop iteration share a ReadIndex request, but end independently")
     func readIndexBatch() throws {
         let fixture = try ServiceFixture()
         let registry = fixture.member.registry
@@ -275,8 +275,8 @@ struct KVServiceTests {
         ).map { $0.rangeResponse ?? RangeResponse() }
     }
 
-    @Test("a range in portions has the same content, and its last portion has the count")
-    func portions() throws {
+    @Test("a range in chunks has the same content, and its last chunk has the count")
+    func chunkedRange() throws {
         let fixture = try ServiceFixture()
         try fill(fixture, 45)
         for limit: Int64 in [0, 1, 9, 10, 11, 30, 31, 45, 50] {
@@ -293,7 +293,7 @@ struct KVServiceTests {
         #expect(try stream(fixture, Self.all).map(\.kvs.count) == [10, 20, 15])
     }
 
-    @Test("a count is a single portion")
+    @Test("a count is a single chunk")
     func countOnly() throws {
         let fixture = try ServiceFixture()
         try fill(fixture, 30)
@@ -304,7 +304,7 @@ struct KVServiceTests {
         #expect(parts[0].kvs.isEmpty)
     }
 
-    @Test("portions are sent at the client's pace, and from one revision")
+    @Test("chunks are sent at the client's pace, and from one revision")
     func pace() throws {
         let fixture = try ServiceFixture()
         for number in 0..<60 {

@@ -23,7 +23,7 @@ struct LeaseServiceTests {
     private static let prefix = "/etcdserverpb.Lease/"
 
     @Test("a lease is granted, listed, attached to a key and revoked")
-    func life() throws {
+    func lifecycle() throws {
         let fixture = try ServiceFixture()
         let granted: [LeaseGrantResponse] = try fixture.call(
             Self.prefix + "LeaseGrant", LeaseGrantRequest(ttl: 60, id: 7))
@@ -52,7 +52,7 @@ struct LeaseServiceTests {
                 == "grpc-status: 5, grpc-message: etcdserver: requested lease not found end")
     }
 
-    @Test("renewals receive responses in order, also for unknown leases")
+    @Test("keep-alives receive responses in order, also for unknown leases")
     func keepAlive() throws {
         let fixture = try ServiceFixture()
         let _: [LeaseGrantResponse] = try fixture.call(
@@ -81,7 +81,7 @@ struct LeaseServiceTests {
         return member.handler.v3.lessor.timeToLive(7, withKeys: false, now: clock.monotonic())?.ttl
     }
 
-    @Test("the TTL of a renewal that has waited behind another one counts from its response")
+    @Test("the TTL of a keep-alive that has waited behind another one counts from its response")
     func heldResponse() throws {
         let fixture = try GatewayFixture()
         fixture.post("/v3/lease/grant", "{\"ID\":\"7\",\"TTL\":\"60\"}")
@@ -114,7 +114,8 @@ struct LeaseServiceTests {
     }
 
     @Test(
-        "a slow grant that cannot be renewed reports what is left", arguments: [60, 5] as [Int64])
+        "a slow grant that cannot be renewed reports the remaining TTL",
+        arguments: [60, 5] as [Int64])
     func slowGrantWithoutLeader(ttl: Int64) throws {
         let fixture = try ServiceFixture()
         let stream = try beginGrant(ttl: ttl, fixture)
@@ -138,7 +139,7 @@ struct LeaseServiceTests {
         #expect(invalid.status == 400 && invalid.body.hasPrefix("{\"code\":3,"))
     }
 
-    @Test("renewals run side by side, and their responses keep the order")
+    @Test("keep-alives run concurrently, and their responses keep the order")
     func keepAliveOrder() throws {
         let fixture = try GatewayFixture()
         fixture.post("/v3/lease/grant", "{\"ID\":\"7\",\"TTL\":\"60\"}")

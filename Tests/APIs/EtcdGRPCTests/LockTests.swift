@@ -79,7 +79,7 @@ struct RecipeFixture {
     }
 
     @Test("other clients wait in order")
-    func letsWait() throws {
+    func queuesWaiters() throws {
         let fixture = try RecipeFixture(leases: [1, 2, 3])
         _ = fixture.lock("l", lease: 1)
         let second = fixture.lock("l", lease: 2)
@@ -99,7 +99,7 @@ struct RecipeFixture {
     }
 
     @Test("a client that disconnects while it waits leaves the queue")
-    func skipsQuitters() throws {
+    func skipsDisconnectedWaiters() throws {
         let fixture = try RecipeFixture(leases: [1, 2, 3])
         _ = fixture.lock("l", lease: 1)
         let second = fixture.lock("l", lease: 2)
@@ -136,7 +136,7 @@ struct RecipeFixture {
     }
 
     @Test("a waiting client whose key is deleted receives an error")
-    func tellsLoss() throws {
+    func reportsDeletedKey() throws {
         let fixture = try RecipeFixture(leases: [1, 2])
         _ = fixture.lock("l", lease: 1)
         let second = fixture.lock("l", lease: 2)

@@ -67,7 +67,7 @@ struct LongResponseTests {
         #expect(try receive(stream) == expected)
     }
 
-    @Test("do not change by later writes and compactions")
+    @Test("are not changed by later writes and compactions")
     func compaction() throws {
         let stream = try fixture.begin(Self.range, Self.all)
         fixture.member.run()

@@ -1,5 +1,5 @@
-//  Calls without an end when the member stops. Clients of etcd retry after Unavailable, but not
-//  after most other codes.
+//  Calls that are still open when the member stops. Clients of etcd retry after Unavailable, but
+//  not after most other codes.
 
 import EtcdProto
 import EtcdRequestDispatch
@@ -11,7 +11,7 @@ import Testing
 
 @testable import EtcdGRPC
 
-@Suite("Calls during the stop", .oneAtATime, .timeLimit(.minutes(1)))
+@Suite("Calls while the member stops", .oneAtATime, .timeLimit(.minutes(1)))
 struct MemberStopTests {
     @Test(
         "open streams fail as unavailable, and so do later ones",

@@ -13,9 +13,9 @@ import Testing
 @testable import EtcdGRPC
 @testable import EtcdMVCC
 
-@Suite("Watchers of recipes", .oneAtATime)
+@Suite("Watchers of locks and elections", .oneAtATime)
 struct RecipeWatchTests {
-    @Test("a watcher that cannot tell the hub of its room ends, instead of waiting forever")
+    @Test("a watcher that cannot notify the hub of free outbox space ends instead of hanging")
     func fullMailbox() throws {
         let fixture = ReplicaFixture()
         let loop = EmbeddedEventLoop()

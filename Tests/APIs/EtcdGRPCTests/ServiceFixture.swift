@@ -73,7 +73,7 @@ final class ServiceFixture {
         try call("/etcdserverpb.Auth/\(method)", request, as: type).first
     }
 
-    func login(_ name: String) throws -> String? {
+    func authenticate(_ name: String) throws -> String? {
         try auth(
             "Authenticate", AuthenticateRequest(name: name, password: "p"),
             as: AuthenticateResponse.self)?.token

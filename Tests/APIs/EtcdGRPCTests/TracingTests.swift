@@ -41,7 +41,7 @@ struct TracingTests {
         #expect(TraceContext(traceparent: text) == nil)
     }
 
-    @Test("The rate is the share of ids that are sampled")
+    @Test("The rate is the share of IDs that are sampled")
     func samplingRate() {
         let limit: UInt64 = 1 << 63
         #expect(!TraceSampler(perMillion: 0).samples(0))

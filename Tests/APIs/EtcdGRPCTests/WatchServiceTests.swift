@@ -36,7 +36,7 @@ struct WatchServiceTests {
     }
 
     @Test("a watcher is created, receives events and is cancelled")
-    func life() throws {
+    func lifecycle() throws {
         let fixture = try ServiceFixture()
         let stream = try open(fixture)
         let created = try create(fixture, stream, WatchCreateRequest(key: Bytes("a"), prevKV: true))
@@ -63,7 +63,7 @@ struct WatchServiceTests {
         }
     }
 
-    @Test("watchers of one stream have their own ids")
+    @Test("watchers of one stream have their own IDs")
     func several() throws {
         let fixture = try ServiceFixture()
         let stream = try open(fixture)
@@ -133,7 +133,7 @@ struct WatchServiceTests {
         #expect(fixture.member.openStreams == 0)
     }
 
-    @Test("very many requests of a connection are not read at a limited rate")
+    @Test("a large number of requests on one connection is read without a rate limit")
     func manyWatches() throws {
         let fixture = try ServiceFixture()
         let streams = try (0..<20).map { _ in try open(fixture) }

@@ -128,7 +128,7 @@ struct AuthTests {
         #expect(shown.body == "{\"user\":\"u\"}\n")
     }
 
-    @Test("a change is repeated if another one was committed in between")
+    @Test("a change is retried if another one was committed in between")
     func races() throws {
         let fixture = Fixture()
         _ = try fixture.auth("PUT", "/users/u", #"{"user":"u","password":"p"}"#)
@@ -159,7 +159,7 @@ struct AuthTests {
             let response = fixture.send(method, target, user.map { [fixture.basic($0)] } ?? [])
             fixture.loop.run()
             if response.status == nil {
-                // The request was permitted, and is in the log.
+                // The request was permitted, and is in the Raft log.
                 fixture.reply(.failed(.timeout))
             }
             return response.status
@@ -247,7 +247,7 @@ struct AuthTests {
         #expect(rejected.body.hasPrefix("CommonName of client sending a request against gateway"))
     }
 
-    @Test("too many passwords at a time are rejected")
+    @Test("too many concurrent password checks are rejected")
     func floods() throws {
         let fixture = Fixture(background: ManualPool())
         fixture.v2State.change { store in
@@ -299,7 +299,7 @@ struct AuthTests {
         #expect(found?.password.text == password)
     }
 
-    @Test("verified passwords are removed one by one")
+    @Test("verified passwords are evicted one by one")
     func verified() {
         let verified = VerifiedPasswords()
         let hash = Bytes("$2a$10$hash")

@@ -106,7 +106,8 @@ struct ConsoleTests {
         #expect(peers.requestCount == 2)
     }
 
-    @Test("all pages share the findings, and a client without login causes and gets none")
+    @Test(
+        "all pages share the findings; a client without credentials neither triggers nor gets them")
     func sharedFindings() throws {
         func body(_ headers: [(String, String)] = []) -> String {
             let response = fixture.send("GET", "/console/findings", headers)
@@ -121,7 +122,7 @@ struct ConsoleTests {
         #expect(body() == "{\"login\":\"v2\"}")
     }
 
-    @Test("only a browser is led from / to the console, and only if there is one")
+    @Test("only a browser is redirected from / to the console, and only if the console is enabled")
     func root() {
         let browser = [("Accept", "text/html,application/xhtml+xml,*/*;q=0.8")]
         let response = fixture.send("GET", "/", browser)
@@ -132,8 +133,8 @@ struct ConsoleTests {
         #expect(Fixture().send("GET", "/", browser).status == 404)
     }
 
-    @Test("a client without login learns only where to log in")
-    func login() throws {
+    @Test("a client without credentials learns only which API to authenticate with")
+    func withoutCredentials() throws {
         func status(_ headers: [(String, String)] = []) -> String {
             let response = fixture.send("GET", "/console/status", headers)
             fixture.loop.run()

@@ -129,7 +129,7 @@ final class Fixture {
             body: form)
     }
 
-    /// The id of the latest proposal or ReadIndex request.
+    /// The ID of the latest proposal or ReadIndex request.
     var latestID: UInt64? {
         switch consensus.messages.last {
         case .propose(let proposal): proposal.id
@@ -158,7 +158,7 @@ final class Fixture {
         if let latestID { self.reply(reply, to: latestID) }
     }
 
-    /// Replies to those who wait for an applied index, as the apply role does.
+    /// Replies to the requests that wait for an applied index, as the apply role does.
     func releaseReads() {
         for case .readConfirmed(_, let ids) in apply.takeAll() {
             for id in ids { reply(.barrier, to: id) }

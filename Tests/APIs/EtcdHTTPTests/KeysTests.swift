@@ -29,7 +29,7 @@ private func setEvent(_ value: String, previous: V2NodeView? = nil) -> V2Event {
 }
 
 @Suite(.oneAtATime) struct KeysTests {
-    @Test func writesThroughTheLog() throws {
+    @Test func writesThroughTheRaftLog() throws {
         let fixture = Fixture()
         let response = fixture.put("/message", "value=Hello+world&ttl=5")
         #expect(response.status == nil)

@@ -57,7 +57,7 @@ private let json = [("Content-Type", "application/json")]
     }
 
     @Test("members need credentials while auth is enabled in the v3 API")
-    func foreignRules() throws {
+    func requiresV3Credentials() throws {
         let fixture = Fixture()
         let auth = fixture.v3.views.auth
         try auth.addUser(AuthUserAddRequest(name: "root"), in: fixture.v3.backend)
@@ -78,8 +78,8 @@ private let json = [("Content-Type", "application/json")]
             #expect(forged.status == 401, "\(method) \(path)")
         }
         #expect(fixture.send("GET", "/v2/members").status == 401)
-        let login = InternalAuthenticateRequest(name: "root")
-        let token = try auth.authenticate(login, index: 1, now: ManualClock.start.monotonic)
+        let authRequest = InternalAuthenticateRequest(name: "root")
+        let token = try auth.authenticate(authRequest, index: 1, now: ManualClock.start.monotonic)
         let allowed = fixture.send(
             "PUT", "/v2/members/2a", json + [("Authorization", token)], body: body)
         fixture.reply(.members([]))

@@ -64,7 +64,7 @@ extension Fixture {
         #expect(fixture.v2State.watcherCount == 0)
     }
 
-    /// Clients would reject a response without an event, but repeat a request whose connection was
+    /// Clients would reject a response without an event, but retry a request whose connection was
     /// closed.
     @Test func abortsALongPollWithoutAnEvent() {
         let fixture = Fixture()

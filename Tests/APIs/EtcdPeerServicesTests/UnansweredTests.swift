@@ -49,27 +49,27 @@ struct UnansweredTests {
         let services = ReplicaPeerServices(
             handler: handler, dispatcher: ReplyDispatcher(number: 0, eventLoop: loop),
             relay: NoRelay())
-        let renewals = Locked<[Result<Int64, PeerServiceError>]>([])
+        let keepAlives = Locked<[Result<Int64, PeerServiceError>]>([])
         services.promote(2, token: nil) { _ in }
         services.downgradeEnabled { _ in }
-        services.renewLease(5) { result in renewals.withLock { $0.append(result) } }
+        services.renewLease(5) { result in keepAlives.withLock { $0.append(result) } }
         replica.status.publish(term: 1, committed: 1)
         replica.status.publish(leadsUntil: Instant(nanoseconds: .max))
         _ = try replica.v3.lessor.grant(
             id: 6, ttl: 60, index: 0, to: fixture.v3.backend, now: replica.clock.monotonic())
         services.leaseTimeToLive(6, withKeys: false) { result in
-            renewals.withLock { $0.append(result.map(\.ttl)) }
+            keepAlives.withLock { $0.append(result.map(\.ttl)) }
         }
         loop.run()
         #expect(replica.registry.count == 4)
         loop.advanceTime(by: .minutes(1))
         #expect(replica.registry.count == 0)
-        let results = renewals.withLock { Set($0) }
+        let results = keepAlives.withLock { Set($0) }
         #expect(results == [.failure(.notPrimary), .failure(.notCaughtUp)])
     }
 
     @Test("a request of a task is unregistered when the task is cancelled")
-    func ownQuestion() async throws {
+    func cancelledTask() async throws {
         let loops = EventLoops(count: 1)
         let queries = MemberQueries(handler: handler, loop: loops.next())
         let check = Task { await queries.barrier() }

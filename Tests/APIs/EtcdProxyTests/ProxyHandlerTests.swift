@@ -16,7 +16,7 @@ import Testing
 struct ProxyHandlerTests {
     @Test("method, target, fields and body are forwarded unchanged, and so is the response")
     func forwarding() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness([member])
         let reply = try await harness.exchange(
             "PUT", "/v2/keys/a%2Fb?x=%20&y",
@@ -39,7 +39,7 @@ struct ProxyHandlerTests {
 
     @Test("the body of a TRACE request is not taken for another request")
     func traceBody() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness([member])
         let wire = try await ClientBootstrap(group: harness.loops.next())
             .connect(to: SocketAddress(ipAddress: "127.0.0.1", port: harness.proxy.port!)).get()
@@ -58,7 +58,7 @@ struct ProxyHandlerTests {
 
     @Test("the proxy itself serves metrics, its configuration, OPTIONS and errors")
     func ownResponses() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness([member])
         #expect(String(buffer: try await harness.exchange("POST", "/metrics").body) == "page")
         let list = try await harness.exchange("GET", "/v2/config/local/proxy?x")
@@ -79,7 +79,7 @@ struct ProxyHandlerTests {
 
     @Test("a request without a path is rejected, and its member stays available")
     func noResource() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness([member])
         let reply = Response()
         let wire = try await ClientBootstrap(group: harness.loops.next())
@@ -99,7 +99,7 @@ struct ProxyHandlerTests {
 
     @Test("a read-only proxy rejects all methods but GET")
     func readOnly() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness([member], isReadOnly: true)
         for method in ["PUT", "POST", "DELETE", "HEAD", "OPTIONS"] {
             let reply = try await harness.exchange(method, "/v2/keys/a", body: "x")
@@ -135,7 +135,7 @@ struct ProxyHandlerTests {
 
     @Test("if an endpoint fails, the request is sent to the next one, with its body")
     func nextEndpoint() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness(
             [member], others: ["http://127.0.0.1:1", "http://127.0.0.2:1", "nonsense"])
         for number in 0..<8 {
@@ -149,7 +149,7 @@ struct ProxyHandlerTests {
 
     @Test("a response is forwarded while it arrives, and is aborted if the member aborts it")
     func streaming() async throws {
-        let harness = try await ProxyHarness([PretendMember()])
+        let harness = try await ProxyHarness([FakeMember()])
         let reply = try await harness.exchange("GET", "/drip")
         #expect(reply.headers["X-Kind"] == ["drip"])
         #expect(String(buffer: reply.body) == "drop0 drop1 drop2 ")
@@ -159,7 +159,7 @@ struct ProxyHandlerTests {
 
     @Test("the request to the member ends when the client disconnects")
     func clientLeaves() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness([member])
         let stream = try await ClientBootstrap(group: harness.loops.next())
             .connect(to: SocketAddress(ipAddress: "127.0.0.1", port: harness.proxy.port!)).get()
@@ -173,7 +173,7 @@ struct ProxyHandlerTests {
 
     @Test("requests beyond the limit are rejected until others have ended")
     func bound() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness([member], exchangesMax: 1)
         let wire = try await ClientBootstrap(group: harness.loops.next())
             .connect(to: SocketAddress(ipAddress: "127.0.0.1", port: harness.proxy.port!)).get()
@@ -195,7 +195,7 @@ struct ProxyHandlerTests {
 
     @Test("a response is not read faster than the client receives it")
     func backPressure() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness([member])
         let stream = try await ClientBootstrap(group: harness.loops.next())
             .channelOption(.autoRead, value: false)
@@ -212,7 +212,7 @@ struct ProxyHandlerTests {
 
     @Test("a request fails if its member does not respond within the read timeout")
     func readTimeout() async throws {
-        let member = PretendMember()
+        let member = FakeMember()
         let harness = try await ProxyHarness([member], read: .milliseconds(50))
         do {
             // The timeout can pass before the response head arrives.

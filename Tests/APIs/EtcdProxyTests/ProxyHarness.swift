@@ -12,7 +12,7 @@ import TestSupport
 @testable import EtcdProxy
 
 /// A member that records its requests and the clients that disconnected.
-final class PretendMember: EtcdHTTPServer.HTTPHandler {
+final class FakeMember: EtcdHTTPServer.HTTPHandler {
     let seen = Locked<[String]>([])
     let left = Locked(0)
     /// Bytes written of an endless response.
@@ -92,7 +92,7 @@ struct ProxyHarness {
     var origin: String { "http://\(proxy.localAddress)" }
 
     init(
-        _ members: [PretendMember], others: [String] = [], isReadOnly: Bool = false,
+        _ members: [FakeMember], others: [String] = [], isReadOnly: Bool = false,
         exchangesMax: Int = 100, read: TimeAmount? = nil
     ) async throws {
         loops = EventLoops(count: 2)

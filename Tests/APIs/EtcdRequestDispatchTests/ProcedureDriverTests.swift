@@ -1,4 +1,4 @@
-//  Procedures on an event loop, with lease renewals that a follower forwards to its leader.
+//  Procedures on an event loop, with lease keep-alives that a follower forwards to its leader.
 
 import EtcdMembership
 import EtcdProto
@@ -58,19 +58,19 @@ private final class KeepAlive {
 
 @Suite("Procedure driver", .oneAtATime)
 struct ProcedureDriverTests {
-    @Test("a request is repeated until a leader responds")
-    func repeated() {
-        let renewal = KeepAlive([
+    @Test("a request is retried until a leader responds")
+    func retried() {
+        let keepAlive = KeepAlive([
             .failed(.notPrimaryLessor), .lease(LeaseTimeToLiveResponse(ttl: 9)),
         ])
-        renewal.fixture.replica.status.publish(leader: .none, raftState: .follower)
-        renewal.loop.advanceTime(by: .milliseconds(60))
-        #expect(renewal.requests == 1 && renewal.outcomes.isEmpty)
-        renewal.fixture.replica.status.publish(leader: 2, raftState: .follower)
-        renewal.loop.advanceTime(by: .milliseconds(60))
-        #expect(renewal.outcomes == [.success(9)])
-        // No timer keeps the driver.
-        #expect(renewal.driver == nil)
+        keepAlive.fixture.replica.status.publish(leader: .none, raftState: .follower)
+        keepAlive.loop.advanceTime(by: .milliseconds(60))
+        #expect(keepAlive.requests == 1 && keepAlive.outcomes.isEmpty)
+        keepAlive.fixture.replica.status.publish(leader: 2, raftState: .follower)
+        keepAlive.loop.advanceTime(by: .milliseconds(60))
+        #expect(keepAlive.outcomes == [.success(9)])
+        // No timer retains the driver.
+        #expect(keepAlive.driver == nil)
     }
 
     @Test("a lease that the leader does not know is not requested again")
@@ -81,22 +81,24 @@ struct ProcedureDriverTests {
     @Test(
         "without a response the request ends after its time limit", arguments: [1, 2] as [UInt64])
     func timeout(leader: UInt64) {
-        let renewal = KeepAlive(leader: MemberID(leader))
-        let limit = Int64(renewal.fixture.handler.requestTimeoutMilliseconds)
-        renewal.loop.advanceTime(by: .milliseconds(limit - 1))
-        #expect(renewal.outcomes.isEmpty)
-        renewal.loop.advanceTime(by: .milliseconds(1))
-        #expect(renewal.outcomes == [.failure(.timeout)])
-        #expect(renewal.dispatcher.waiterCount == 0 && renewal.fixture.replica.registry.count == 0)
+        let keepAlive = KeepAlive(leader: MemberID(leader))
+        let limit = Int64(keepAlive.fixture.handler.requestTimeoutMilliseconds)
+        keepAlive.loop.advanceTime(by: .milliseconds(limit - 1))
+        #expect(keepAlive.outcomes.isEmpty)
+        keepAlive.loop.advanceTime(by: .milliseconds(1))
+        #expect(keepAlive.outcomes == [.failure(.timeout)])
+        #expect(
+            keepAlive.dispatcher.waiterCount == 0 && keepAlive.fixture.replica.registry.count == 0)
     }
 
     @Test("the request of a client that has disconnected ends", arguments: [1, 2] as [UInt64])
     func cancelled(leader: UInt64) {
-        let renewal = KeepAlive(leader: MemberID(leader))
-        renewal.driver?.cancel()
-        #expect(renewal.dispatcher.waiterCount == 0 && renewal.fixture.replica.registry.count == 0)
-        renewal.loop.advanceTime(by: .seconds(20))
-        #expect(renewal.outcomes.isEmpty)
-        #expect(renewal.requests == (leader == 1 ? 0 : 1))
+        let keepAlive = KeepAlive(leader: MemberID(leader))
+        keepAlive.driver?.cancel()
+        #expect(
+            keepAlive.dispatcher.waiterCount == 0 && keepAlive.fixture.replica.registry.count == 0)
+        keepAlive.loop.advanceTime(by: .seconds(20))
+        #expect(keepAlive.outcomes.isEmpty)
+        #expect(keepAlive.requests == (leader == 1 ? 0 : 1))
     }
 }

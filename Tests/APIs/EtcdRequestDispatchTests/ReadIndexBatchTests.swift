@@ -26,7 +26,7 @@ struct ReadIndexBatchTests {
 
     init() { dispatcher = ReplyDispatcher(number: 0, eventLoop: loop) }
 
-    /// The ids of the ReadIndex requests to the replica.
+    /// The IDs of the ReadIndex requests to the replica.
     private var requests: [UInt64] {
         fixture.consensus.messages.compactMap {
             if case .readBarrier(let id, _) = $0 { id } else { nil }

@@ -16,7 +16,7 @@ struct RequestLimitsTests {
         NamedKeys(Bytes(key), rangeEnd: Bytes(rangeEnd))
     }
 
-    @Test("a user can send a second's requests at once, and regains them within a second")
+    @Test("a user can send one second's quota at once, and regains it within a second")
     func perUser() {
         let limits = RequestLimits(perUser: 4, prefixes: [], now: at(0))
         func admitted(_ user: String, _ time: UInt64) -> Int {
@@ -50,7 +50,7 @@ struct RequestLimitsTests {
         }
     }
 
-    @Test("a request that one limit rejects does not count for the others")
+    @Test("a request that one limit rejects does not count for the other limits")
     func together() {
         let limits = RequestLimits(
             perUser: 3, prefixes: [.init(prefix: Bytes("a"), perSecond: 1)], now: at(0))
@@ -61,7 +61,7 @@ struct RequestLimitsTests {
         #expect(!limits.admits(user: "u", keys: [named("b")], now: at(0)))
     }
 
-    @Test("beyond the maximum number of users, the others share one limit")
+    @Test("beyond the maximum number of users, further users share one limit")
     func manyUsers() {
         let limits = RequestLimits(perUser: 1, prefixes: [], now: at(0))
         for user in 0..<10_000 {

@@ -24,7 +24,7 @@ import Testing
     }
 
     @Test(
-        "A line was replaced by one that was written during its pause",
+        "A backup line counts as replaced if another line was written during its pause",
         arguments: [
             ([0, 1], [2, 3], true), ([0, 3], [1, 2], true), ([2, 3], [0, 1], false),
             ([0, 2], [1, 3], false),
@@ -35,7 +35,7 @@ import Testing
         #expect(lines[0].wasReplaced(by: lines[1]) == isReplaced)
     }
 
-    @Test("A name contains time and revision, and nothing else is a name")
+    @Test("A backup name contains time and revision, and other names are rejected")
     func names() {
         let lineage = BackupLineage(
             cluster: 0xC1, member: 0xAAAA_0000_00B2, index: 900, revision: 12_345, branch: 0x1_0000)

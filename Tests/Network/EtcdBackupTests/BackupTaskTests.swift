@@ -26,7 +26,7 @@ private final class WrongClock: Clock {
     }
 }
 
-/// A single member whose log applies each request at once.
+/// A single member whose Raft log applies each request at once.
 private final class LoneLineage: Sendable {
     let state: Locked<(index: UInt64, branch: UInt32)>
 
@@ -96,8 +96,8 @@ private final class LoneLineage: Sendable {
         #expect(try PosixFileSystem().list(place.path) == [])
     }
 
-    @Test("A member that is short of space keeps old backups whose deletion would not help")
-    func hopelessShortage() async throws {
+    @Test("A member that is low on disk space keeps old backups whose deletion would not help")
+    func deletionWouldNotHelp() async throws {
         let reserve = Locked(0)
         var limits = StoreLimits()
         limits.reservedBytes = { _ in reserve.withLock { $0 } }
@@ -161,7 +161,7 @@ private final class LoneLineage: Sendable {
         let day: @Sendable () -> Int64 = {
             (clock.now().wall.unixNanoseconds - first.unixNanoseconds) / (24 * Self.hour)
         }
-        // Another member is down each day, and another one leads.
+        // Each day, a different member is down and a different member is the leader.
         let isUp: @Sendable (MemberID) -> Bool = { Int64($0.rawValue) != day() % 4 }
         let voters = [1, 2, 3].map { MemberID($0) }
         let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
@@ -207,7 +207,7 @@ private final class LoneLineage: Sendable {
         #expect(log.fields(of: "reading the backup back").isEmpty)
     }
 
-    @Test("Old backups are removed after a new one; damaged and missing ones are counted")
+    @Test("Old backups are deleted after a new one; corrupted and missing ones are counted")
     func losses() async throws {
         let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
         var task = try task(metrics, retention: .newest(4))
@@ -237,7 +237,7 @@ private final class LoneLineage: Sendable {
             error?.description == "file://\(corrupted) is corrupted: its SHA-256 does not match")
     }
 
-    @Test("A failure is counted, leaves the earlier backups, and is repeated soon")
+    @Test("A failure is counted, keeps the earlier backups, and is retried soon")
     func failure() async throws {
         let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
         var task = try task(metrics, retention: .newest(1))
@@ -262,7 +262,7 @@ private final class LoneLineage: Sendable {
     }
 
     @Test(
-        "A wrong clock neither stops the backups nor removes the latest ones",
+        "A wrong clock neither stops the backups nor deletes the latest ones",
         arguments: [-100_000, -2, 2, 100_000] as [Int64],
         [BackupRetention.newest(4), .age(nanoseconds: 4 * 3_600_000_000_000)])
     func wrongClock(lead: Int64, retention: BackupRetention) async throws {
@@ -278,12 +278,13 @@ private final class LoneLineage: Sendable {
             #expect(lines.map { $0.backups.map(\.name.revision).suffix(4) } == [made.suffix(4)])
             clock.advance(milliseconds: 3_600_000)
         }
-        // Those with wrong times are removed, too. An age includes both of its ends.
+        // Backups with wrong times are deleted, too. A retention by age includes both ends of its
+        // period.
         #expect(try await store.backups().count == (retention == .newest(4) ? 4 : 5))
     }
 
-    @Test("A damaged backup is neither the backup of its interval nor one of the minimum")
-    func damagedNewest() async throws {
+    @Test("A corrupted backup counts neither for its interval nor for the retention minimum")
+    func corruptedNewest() async throws {
         let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
         var first = try task(metrics, retention: .newest(2))
         _ = await first.run()
@@ -299,7 +300,7 @@ private final class LoneLineage: Sendable {
         #expect(text(metrics).contains("\netcd_swift_backup_unusable 1\n"))
     }
 
-    @Test("The retention counts the backups of all keys, and no corrupted ones")
+    @Test("The retention counts the backups of all encryption keys, and no corrupted ones")
     func changingKeys() async throws {
         let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
         // Members without encryption, with an old key and with a new key take turns.
@@ -359,7 +360,7 @@ private final class LoneLineage: Sendable {
     }
 
     @Test(
-        "A copy removes no backup of its running original, and each gets a line of its own",
+        "A copied cluster deletes no backup of its running original; each gets its own backup line",
         arguments: [0, 1], [(false, 9), (false, 30), (true, 9), (true, 30)] as [(Bool, UInt64)])
     func copy(order: Int, state: (Bool, UInt64)) async throws {
         let (isRestarted, index) = state
@@ -389,7 +390,7 @@ private final class LoneLineage: Sendable {
         #expect(lines.map(\.backups.count) == [2])
     }
 
-    @Test("An older copy leaves the line that is ahead of it")
+    @Test("An older copy of a cluster leaves the backup line that is ahead of it")
     func olderCopy() async throws {
         var tasks = [try process(of: LoneLineage(index: 9, branch: 2))]
         await pass(hours: 3, &tasks)

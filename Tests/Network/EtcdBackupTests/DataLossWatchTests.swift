@@ -56,7 +56,7 @@ import Testing
         #expect(try await start(line: 3)(), "the next loss is reported again")
     }
 
-    @Test("The first cluster of a store and a restored one are not reported")
+    @Test("The first cluster of a backup store and a restored cluster are not reported")
     func noLoss() async throws {
         let reports = start(line: 1)
         #expect(try await !reports())
@@ -80,7 +80,7 @@ import Testing
         #expect(try await DataLossReport.open(in: store.files()).isEmpty)
     }
 
-    @Test("After two losses in a row, the advice still names the line with the data")
+    @Test("After two losses in a row, the advice still names the backup line with the data")
     func twoLosses() async throws {
         for line: UInt32 in 1...3 {
             #expect(try await start(line: line)() == (line > 1))

@@ -94,7 +94,7 @@ enum TestKeys {
     }
 
     @Test(
-        "A database returns unchanged, also around the boundary of a part",
+        "A database is decrypted unchanged, also around the boundary of a part",
         arguments: [512, BackupTransfer.partBytes - 512, BackupTransfer.partBytes])
     func parts(size: Int) async throws {
         let database = content(size)
@@ -106,7 +106,7 @@ enum TestKeys {
         }
     }
 
-    @Test("Every change is noticed, with the key and without it")
+    @Test("Every modification is detected, with and without the key")
     func changes() async throws {
         let name = try await save(content(AgeFile.chunkBytes)).name
         let original = try files.contents(of: "\(place.path)/\(name)")

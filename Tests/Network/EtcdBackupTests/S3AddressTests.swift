@@ -10,7 +10,7 @@ import Testing
     private func url(_ address: S3Address) -> String { address.origin + address.path(of: "/k") }
 
     @Test(
-        "The clouds get the bucket in the host name, unless it is no DNS label",
+        "Cloud providers get the bucket in the host name, unless it is not a DNS label",
         arguments: [
             "s3.eu-west-1.amazonaws.com", "s3.cn-north-1.amazonaws.com.cn",
             "oss-cn-hangzhou-internal.aliyuncs.com", "s3.oss-cn-beijing.aliyuncs.com",
@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test(
-        "A refusal of the path style changes only the style auto",
+        "A server that refuses the path style changes the addressing only if the style is auto",
         arguments: S3Settings.AddressingStyle.allCases)
     func refusal(style: S3Settings.AddressingStyle) {
         var address = S3Address(endpoint: "http://store", bucket: "b", style: style)

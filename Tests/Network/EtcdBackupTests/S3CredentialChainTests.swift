@@ -71,7 +71,7 @@ private final class RoleServers: Sendable {
         "aws_access_key_id = \(name)\r\naws_secret_access_key=a=b\naws_session_token =\n"
     }
 
-    @Test("The file of the settings precedes the environment, which precedes profiles and roles")
+    @Test("The configured file overrides the environment, which overrides profiles and roles")
     func order() async throws {
         _ = try write("[other]\n\(keys("other"))[default]\n\(keys("home"))", to: ".aws/credentials")
         _ = try write("[profile third]\n\(keys("third"))", to: ".aws/config")
@@ -95,7 +95,7 @@ private final class RoleServers: Sendable {
         #expect(servers.requests.isEmpty)
     }
 
-    @Test("The operator's own AWS settings do not affect the file of the settings")
+    @Test("The operator's own AWS settings do not affect the configured credentials file")
     func namedFile() async throws {
         _ = try write("[default]\nrole_arn = r\naws_session_token = t\n", to: ".aws/config")
         let file = try write("[default]\n\(keys("first"))[second]\n\(keys("second"))", to: "keys")
@@ -155,7 +155,8 @@ private final class RoleServers: Sendable {
         #expect(servers.requests.isEmpty)
     }
 
-    @Test("A role is refreshed early, and outlasts a failing server until it expires")
+    @Test(
+        "A role's credentials are refreshed early, and used until they expire if the server fails")
     func refresh() async throws {
         let chain = chain(Self.container)
         func key(afterMinutes minutes: UInt64) async -> String? {

@@ -182,7 +182,7 @@ struct ClientTests {
     }
 
     @Test(
-        "names the port that an endpoint without one stands for",
+        "names the default port of an endpoint that has none",
         arguments: [
             ("http://a", 80), ("https://[::1]/", 443), ("http://a:80", nil),
             ("https://[::1]:443/", nil), ("unix://a", nil),

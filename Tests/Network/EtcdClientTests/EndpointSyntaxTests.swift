@@ -23,7 +23,7 @@ struct EndpointSyntaxTests {
     }
 
     @Test(
-        "the first endpoint, and then the TLS settings, decide for endpoints that leave TLS open",
+        "the first endpoint, then the TLS settings, decide on TLS where an endpoint does not",
         arguments: [
             ("https://a:1", false, "b:1", "https://b:1"), ("http://a:1", true, "b:1", "http://b:1"),
             ("a:1", true, "b:1", "https://b:1"), ("unix://a", true, "unix://a", "unixs://a"),

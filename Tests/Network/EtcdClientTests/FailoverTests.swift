@@ -1,4 +1,4 @@
-//  Which endpoint a call goes to, and when it is repeated.
+//  Which endpoint a call goes to, and when it is retried.
 
 import EtcdClient
 import EtcdHTTPClient
@@ -16,7 +16,7 @@ private let serving: [String: CallScript] = [
 ]
 private let stopped = GRPCStatus(.unavailable, "etcdserver: server stopped")
 
-@Suite("v3 client: endpoints and repetitions", .oneAtATime, .timeLimit(.minutes(2)))
+@Suite("v3 client: endpoints and retries", .oneAtATime, .timeLimit(.minutes(2)))
 struct FailoverTests {
     @Test("spreads calls over the members")
     func spreads() async throws {
@@ -64,7 +64,7 @@ struct FailoverTests {
         }
     }
 
-    @Test("a write whose result is unknown is reported, and never repeated")
+    @Test("a write whose result is unknown is reported, and never retried")
     func unknownResult() async throws {
         let failing: [String: CallScript] = [put: { call, _ in call.fail(stopped) }]
         try await withCluster(failing, failing) { client, members in
@@ -76,8 +76,8 @@ struct FailoverTests {
         }
     }
 
-    @Test("reads, read-only transactions and idempotent writes are repeated")
-    func repeated() async throws {
+    @Test("reads, read-only transactions and idempotent writes are retried")
+    func retried() async throws {
         let attempts = Shared(0)
         let flaky: CallScript = { call, _ in
             if attempts.next() % 3 == 0 { call.respond(PutResponse()) } else { call.fail(stopped) }
@@ -95,8 +95,8 @@ struct FailoverTests {
         }
     }
 
-    @Test("a read leaves a member that stops responding, and a write stays")
-    func silent() async throws {
+    @Test("a read fails over from a member that stops responding, but a write does not")
+    func unresponsiveMember() async throws {
         // The member that receives the write stops responding, also to the first read after it.
         let hung = Shared<Int?>(nil)
         let scripts = (0..<2).map { number -> [String: CallScript] in
@@ -124,8 +124,8 @@ struct FailoverTests {
         }
     }
 
-    @Test("does not wait for an endpoint that accepts connections and says nothing")
-    func sideBySide() async throws {
+    @Test("does not wait for an endpoint that accepts connections but does not respond")
+    func unresponsiveEndpoint() async throws {
         let server = try await CallServer(serving)
         let mute = try await MuteServer(saying: [], on: server.loops.next())
         var settings = ClientSettings(endpoints: ["127.0.0.1:\(mute.port)", server.endpoint])

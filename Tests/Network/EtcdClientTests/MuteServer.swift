@@ -10,7 +10,7 @@ final class MuteServer: Sendable {
         channel = try await ServerBootstrap(group: loop)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(Saying(words))
+                    try channel.pipeline.syncOperations.addHandler(GreetingSender(words))
                 }
             }
             .bind(host: "127.0.0.1", port: 0).get()
@@ -20,7 +20,7 @@ final class MuteServer: Sendable {
     func stop() async throws { try await channel.close() }
 }
 
-private final class Saying: ChannelInboundHandler {
+private final class GreetingSender: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 

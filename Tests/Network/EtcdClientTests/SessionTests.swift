@@ -29,20 +29,20 @@ private func untilCancelled() async throws(GRPCStatus) {
 
 @Suite("v3 client: sessions and locks", .oneAtATime, .timeLimit(.minutes(2)))
 struct SessionTests {
-    @Test("a renewal that hangs is overtaken by another one")
+    @Test("a second keep-alive is sent while the first one hangs")
     func hedges() async throws {
         let attempts = Shared(0)
         let scripts = leases(ttl: 600) { call, _ in
             if attempts.next() > 1 { call.respond(LeaseKeepAliveResponse(id: 7, ttl: 600)) }
         }
         try await withCluster(scripts) { client, _ in
-            var renewals = LeaseKeepAlives(of: 7, client: client, until: .now() + minute)
-            let response = try await renewals.next()
+            var keepAlives = LeaseKeepAlives(of: 7, client: client, until: .now() + minute)
+            let response = try await keepAlives.next()
             #expect(response?.ttl == 600)
         }
     }
 
-    @Test("short work needs no renewal, and its lease is revoked")
+    @Test("short work needs no keep-alive, and its lease is revoked")
     func shortWork() async throws {
         try await withCluster(leases(ttl: 600) { _, _ in }) { client, members in
             #expect(try await Session.run(client, seconds: 600) { $0.lease } == 7)
@@ -86,15 +86,16 @@ struct SessionTests {
             }
         }
         try await withCluster(scripts) { client, members in
-            var renewals = LeaseKeepAlives(of: 7, client: client, until: .now() + minute)
-            _ = try await renewals.next()
-            let end = renewals.validUntil
+            var keepAlives = LeaseKeepAlives(of: 7, client: client, until: .now() + minute)
+            _ = try await keepAlives.next()
+            let end = keepAlives.validUntil
             // On a slow machine, a second request may have been the first to succeed.
             #expect(end <= arrival.value + .seconds(600) || members[0].count(keepAlive) > 1)
         }
     }
 
-    @Test("a lock keeps the place of a lost attempt, and its work ends when its key is deleted")
+    @Test(
+        "a retried lock request keeps its place, and the work ends when the lock's key is deleted")
     func lock() async throws {
         let (attempts, exists, watches) = (Shared(0), Shared(true), WatchScript())
         let own = KeyValue(key: Bytes("name/7"), createRevision: 5)

@@ -115,7 +115,7 @@ struct WatchTests {
         }
     }
 
-    @Test("progress that was requested before a watch of the past existed does not skip its events")
+    @Test("an earlier progress request does not make a watch from a past revision skip events")
     func overtakenProgress() async throws {
         try await withCluster([watch: member.script]) { client, _ in
             let current = client.watch(WatchCreateRequest())
@@ -152,7 +152,7 @@ struct WatchTests {
         }
     }
 
-    @Test("a watch leaves a member that loses its leader")
+    @Test("a watch fails over from a member that loses its leader")
     func moves() async throws {
         let (home, other) = (Shared<Int?>(nil), WatchScript())
         let scripts = (0..<2).map { number -> [String: CallScript] in
@@ -174,11 +174,11 @@ struct WatchTests {
         }
     }
 
-    @Test("a watch leaves a silent connection, also while no member is ready")
-    func silentConnection() async throws {
-        let isSilent = Shared(false)
+    @Test("a watch leaves a connection that does not respond, even while no member is ready")
+    func unresponsiveConnection() async throws {
+        let isUnresponsive = Shared(false)
         let scripts: [String: CallScript] = [
-            probe: { call, _ in if !isSilent.value { call.fail(.ok) } }, watch: member.script,
+            probe: { call, _ in if !isUnresponsive.value { call.fail(.ok) } }, watch: member.script,
         ]
         try await withCluster(scripts, scripts) { client, servers in
             let changes = client.watch(WatchCreateRequest())
@@ -186,10 +186,10 @@ struct WatchTests {
             #expect(try await changes.text() == "created")
             let home = try #require(servers.first { $0.count(watch) == 1 })
             let closed = home.count("closed")
-            isSilent.value = true
+            isUnresponsive.value = true
             // A probe, and then the watch.
             try await home.wait(for: "closed", count: closed + 2)
-            isSilent.value = false
+            isUnresponsive.value = false
             #expect(try await member.create(id: 0, at: 9).startRevision == 5)
             withExtendedLifetime(changes) {}
         }

@@ -130,7 +130,7 @@ struct AddressTests {
     }
 
     @Test(
-        "the revision after the last one is the current one",
+        "the next revision is 0, which means the current one, if it would overflow",
         arguments: [
             (0, 1), (41, 42), (UInt64(Int64.max) - 1, Int64.max), (UInt64(Int64.max), 0),
             (UInt64.max, 0),

@@ -16,22 +16,24 @@ private let they = RegisteredMember(
 @Suite("Discovery", .oneAtATime)
 struct DiscoveryTests {
     private func discovery(
-        _ registry: FakeRegistry, version: Discovery.Version = .v2, naps: Naps = Naps()
+        _ registry: FakeRegistry, version: Discovery.Version = .v2,
+        sleeps: RecordedSleeps = RecordedSleeps()
     ) -> Discovery {
         var discovery = Discovery(
             version: version, registry: registry, service: "http://x", logger: .silent)
-        discovery.sleep = { naps.take($0) }
+        discovery.sleep = { sleeps.take($0) }
         return discovery
     }
 
     private func join(
-        _ registry: FakeRegistry, version: Discovery.Version = .v2, naps: Naps = Naps()
+        _ registry: FakeRegistry, version: Discovery.Version = .v2,
+        sleeps: RecordedSleeps = RecordedSleeps()
     ) async throws -> DiscoveryOutcome {
-        try await discovery(registry, version: version, naps: naps).join(
+        try await discovery(registry, version: version, sleeps: sleeps).join(
             id: me.id, entries: try entries(me.value))
     }
 
-    @Test("a member registers and waits for the others, listed in order of registration")
+    @Test("a member registers and waits for its peers, listed in order of registration")
     func success() async throws {
         let registry = FakeRegistry(size: "3", members: [you])
         registry.state.withLock { $0.newcomers = [they] }
@@ -121,27 +123,27 @@ struct DiscoveryTests {
         #expect(outcome == .full(try entries(you.value)))
     }
 
-    @Test("attempts are repeated with growing intervals while the service is unavailable")
+    @Test("requests are retried with growing intervals while the service is unavailable")
     func retries() async throws {
         let registry = FakeRegistry(size: "1")
         registry.state.withLock {
             $0.failures = Array(repeating: .transient("connection refused"), count: 10)
         }
-        let naps = Naps()
-        #expect(try await join(registry, naps: naps) == .joined(try entries(me.value)))
-        #expect(naps.all == [2, 4, 8, 16, 32, 64, 128, 256, 256, 256])
+        let sleeps = RecordedSleeps()
+        #expect(try await join(registry, sleeps: sleeps) == .joined(try entries(me.value)))
+        #expect(sleeps.all == [2, 4, 8, 16, 32, 64, 128, 256, 256, 256])
     }
 
     @Test("permanent errors are not retried")
     func permanent() async throws {
         let registry = FakeRegistry(size: "1")
         registry.state.withLock { $0.failures = [.permanent(.badEndpoint)] }
-        let naps = Naps()
+        let sleeps = RecordedSleeps()
         let error = await #expect(throws: DiscoveryError.self) {
-            try await join(registry, naps: naps)
+            try await join(registry, sleeps: sleeps)
         }
         #expect(error == .badEndpoint)
-        #expect(naps.all.isEmpty)
+        #expect(sleeps.all.isEmpty)
     }
 
     @Test("a registration whose response was lost is recognised")

@@ -59,7 +59,7 @@ final class FakeRegistry: DiscoveryRegistry {
 }
 
 /// Records the waits between attempts.
-final class Naps: Sendable {
+final class RecordedSleeps: Sendable {
     private let taken = Locked<[Int]>([])
     var all: [Int] { taken.withLock { $0 } }
     func take(_ seconds: Int) { taken.withLock { $0.append(seconds) } }

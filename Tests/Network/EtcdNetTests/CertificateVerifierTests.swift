@@ -20,14 +20,14 @@ private struct RecordedCertificates: Decodable {
         let dialled: Bool?
         let reason: String?
     }
-    struct Authority: Decodable {
+    struct CA: Decodable {
         let certificate: String
         let accepted: Bool
     }
 
     let bundle: [String]
     let cases: [String: Case]
-    let authorities: [String: Authority]
+    let authorities: [String: CA]
 
     static func read() throws -> RecordedCertificates {
         let file = URL(filePath: #filePath).deletingLastPathComponent()
@@ -85,8 +85,8 @@ struct CertificateVerifierTests {
     /// The client could not sign with its key.
     private static let withoutCertificate = "tls: client didn't provide a certificate"
 
-    @Test("reads the same certificates of authorities as etcd")
-    func authorities() throws {
+    @Test("reads the same CA certificates as etcd")
+    func caCertificates() throws {
         for (title, entry) in recorded.authorities {
             let isRead = (try? RecordedCertificates.certificate(entry.certificate)) != nil
             #expect(isRead == entry.accepted, "\(title)")
@@ -137,20 +137,20 @@ struct CertificateVerifierTests {
             der: PEMDocument(pemString: made.serializeAsPEM().pemString).derBytes)
     }
 
-    private func authority() throws -> Certificate.Extension {
+    private func caConstraint() throws -> Certificate.Extension {
         try Certificate.Extension(
             BasicConstraints.isCertificateAuthority(maxPathLength: nil), critical: true)
     }
 
-    @Test("uses no key of an authority before its own signature is checked")
-    func forgedAuthority() throws {
-        let root = try TestAuthority("root")
+    @Test("does not use the key of a CA before the CA's certificate is verified")
+    func forgedCA() throws {
+        let root = try TestCA("root")
         let verifier = CertificateVerifier([
             try X509Certificate(der: PEMDocument(pemString: root.pem()).derBytes)
         ])
         // Neither certificate has a valid signature.
         let forged = try signed(
-            "middle", by: "root", .init(P256.Signing.PrivateKey()), [authority()])
+            "middle", by: "root", .init(P256.Signing.PrivateKey()), [caConstraint()])
         let leaf = try signed("leaf", by: "middle", .init(P256.Signing.PrivateKey()))
         let error = #expect(throws: TLSError.self) {
             try verifier.verify([leaf, forged], as: .client)
@@ -158,9 +158,9 @@ struct CertificateVerifierTests {
         #expect(error?.description.contains("candidate authority certificate \"root\"") == true)
     }
 
-    @Test("rejects certificates for any policy where an authority forbids them")
+    @Test("rejects certificates for any policy where a CA forbids them")
     func policies() throws {
-        let root = try TestAuthority("root")
+        let root = try TestCA("root")
         let key = Certificate.PrivateKey(root.key)
         let requirePolicy = Certificate.Extension(
             oid: [2, 5, 29, 36], critical: true, value: [0x30, 3, 0x80, 1, 0])
@@ -170,15 +170,15 @@ struct CertificateVerifierTests {
         let verifier = CertificateVerifier([
             try X509Certificate(der: PEMDocument(pemString: root.pem()).derBytes)
         ])
-        let permissive = try signed("middle", by: "root", key, [authority(), requirePolicy])
+        let permissive = try signed("middle", by: "root", key, [caConstraint(), requirePolicy])
         #expect(try verifier.verify([leaf, permissive], as: .client) == permissive.notAfter)
         let strict = try signed(
-            "middle", by: "root", key, [authority(), requirePolicy, inhibitAnyPolicy])
+            "middle", by: "root", key, [caConstraint(), requirePolicy, inhibitAnyPolicy])
         #expect(throws: TLSError.self) { try verifier.verify([leaf, strict], as: .client) }
     }
 
-    @Test("does not crash on damaged certificates")
-    func damage() throws {
+    @Test("does not crash on corrupted certificates")
+    func corruption() throws {
         var random = SystemRandomNumberGenerator()
         for entry in recorded.cases.values {
             let chain = try entry.chain.map { Array(try #require(Data(base64Encoded: $0))) }
@@ -196,8 +196,8 @@ struct CertificateVerifierTests {
         }
     }
 
-    @Test("limits the search through many authorities")
-    func tangle() throws {
+    @Test("limits the search through many CAs")
+    func manyCAs() throws {
         let entry = try #require(recorded.cases["below an unknown root, shown"])
         let chain = try entry.chain.map { try RecordedCertificates.certificate($0) }
         #expect(throws: TLSError.self) {

@@ -15,7 +15,7 @@ import struct NIOHTTP1.HTTPHeaders
 @testable import EtcdTransport
 
 /// A peer port that returns these members, and the versions of a cluster in a downgrade.
-private struct PretendPeer: HTTPHandler {
+private struct FakePeerPort: HTTPHandler {
     let members: [Member]
 
     func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan { .ignore }
@@ -45,7 +45,7 @@ struct ClusterQueriesTests {
             listeners.append(
                 try await Listener.bind(
                     .tcp(host: "127.0.0.1", port: 0), loops: loops,
-                    handler: PretendPeer(members: members)))
+                    handler: FakePeerPort(members: members)))
         }
         let urls = listeners.map { "http://\($0.localAddress)" }
         let client = HTTPClient(loops: loops)

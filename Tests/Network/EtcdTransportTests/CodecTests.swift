@@ -158,7 +158,7 @@ struct AppendStreamTests {
             // An entry at another position than that of the stream.
             "010000000000000001000000000000000608001001186400000000000000 00",
         ])
-    func lies(bytes: String) {
+    func wrongLengths(bytes: String) {
         var decoder = AppendDecoder(local: 1, remote: 2)
         var messages: [Message] = []
         #expect(throws: PeerCodecError.self) { try decoder.feed(hex(bytes), into: &messages) }

@@ -15,7 +15,7 @@ final class FakeServices: PeerServices {
 
     private let tokens = Locked<[String?]>([])
     private let downgrade: Result<Bool, PeerServiceError>
-    /// Called for every renewal; can delay the response.
+    /// Called for every keep-alive; can delay the response.
     private let onRenew: @Sendable (@escaping @Sendable () -> Void) -> Void
 
     init(

@@ -148,7 +148,7 @@ struct LoopbackTests {
     }
 
     @Test("a disconnected peer is reported, and connected again when it returns")
-    func comeAndGo() async throws {
+    func reconnects() async throws {
         try await withLoops { loops in
             let first = try await LoopbackMember(1, loops: loops)
             let second = try await LoopbackMember(2, loops: loops)
@@ -176,7 +176,7 @@ struct LoopbackTests {
     }
 
     @Test("invalid messages of a peer close only the stream", arguments: lies)
-    func liar(lie: String) async throws {
+    func invalidMessages(lie: String) async throws {
         try await withLoops { loops in
             let handler = RepeatingHandler(frames: [hex(lie)])
             let listener = try await Listener.bind(

@@ -6,7 +6,7 @@ import RuntimeCore
 
 /// Stores received databases by index. Can stall and fail like a disk.
 final class MemorySnapshots: SnapshotFiles {
-    enum Trouble: Error { case full }
+    enum Failure: Error { case full }
 
     struct Content {
         var databases: [UInt64: [UInt8]] = [:]
@@ -49,7 +49,7 @@ final class MemorySnapshots: SnapshotFiles {
             owner.content.withLock {
                 $0.largestPart = max($0.largestPart, part.readableBytes)
             }
-            if count > owner.capacity { throw Trouble.full }
+            if count > owner.capacity { throw Failure.full }
         }
 
         func commit(index: UInt64) {

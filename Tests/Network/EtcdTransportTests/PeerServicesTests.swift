@@ -116,7 +116,8 @@ private let responses: [ServiceResponse] = [
     rejected(method: "GET", "/members/hashkv", 400, "error unmarshalling request"),
     rejected("/members/hashkv", 405, "Method Not Allowed"),
     rejected(method: "GET", "/members/hashkv/x", 404, "404 page not found"),
-    // Ours alone: version (field 2) and applied index (7).
+    // Only etcd-swift serves this path. The response has the version (field 2) and the applied
+    // index (field 7).
     ServiceResponse(
         method: "GET", path: "/members/status", status: 200, type: protobuf,
         response: [18, 5] + Array("3.7.1".utf8) + [56, 7]),
@@ -170,7 +171,7 @@ struct PeerServicesTests {
                     == missing)
             let downgrade = leader.downgradeEnabled(at: urls, on: loop, timeout: time)
             #expect(try await downgrade.get() == false)
-            // As an etcd, the member reports its version alone.
+            // Like etcd, the member reports only its version.
             let status = leader.status(at: urls, on: loop, timeout: time)
             #expect(try await status.get() == StatusResponse(version: "3.5.33"))
             await member.stop()
@@ -288,11 +289,11 @@ struct PeerServiceClientTests {
         }
     }
 
-    @Test("a silent address uses only its share of the time")
-    func silentAddress() async throws {
-        let silent = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+    @Test("an address that does not respond uses only its share of the timeout")
+    func unresponsiveAddress() async throws {
+        let unresponsive = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .bind(host: "127.0.0.1", port: 0).get()
-        let port = try #require(silent.localAddress?.port)
+        let port = try #require(unresponsive.localAddress?.port)
         try await withLeader { leader in
             var leader = leader
             leader.urls.insert("http://127.0.0.1:\(port)", at: 0)
@@ -303,10 +304,10 @@ struct PeerServiceClientTests {
             leader.time = .milliseconds(50)
             #expect(await peerFailure(leader.keepAlive(1)) == .timeout)
         }
-        try await silent.close().get()
+        try await unresponsive.close().get()
     }
 
-    @Test("each renewal of a batch has its own outcome")
+    @Test("each keep-alive of a batch has its own outcome")
     func batch() async throws {
         try await withLeader { leader in
             let futures = try await leader.loop.submit {
@@ -338,7 +339,7 @@ struct PeerServiceClientTests {
         }
     }
 
-    @Test("a renewal that waits on the leader does not hold up its batch")
+    @Test("a keep-alive that waits on the leader does not hold up its batch")
     func unfinished() async throws {
         let calls = Atomic<Int>.Box()
         let services = FakeServices { response in
@@ -356,12 +357,12 @@ struct PeerServiceClientTests {
             }.get()
             let times = try await EventLoopFuture.whenAllSucceed(futures, on: leader.loop).get()
             #expect(times == [60, 61, 62])
-            // The first has been repeated by itself.
+            // The first keep-alive has been retried as a single request.
             #expect(calls.value.load(ordering: .sequentiallyConsistent) == 4)
         }
     }
 
-    @Test("a former leader hands the times of leases over once its term has ended")
+    @Test("a former leader hands over the remaining TTLs of leases once its term has ended")
     func leaseTimes() async throws {
         try await withLeader { leader in
             let futures = ([1, 2] as [Term]).map {
@@ -376,7 +377,7 @@ struct PeerServiceClientTests {
         }
     }
 
-    @Test("concurrent renewals share a limited number of connections, and all complete")
+    @Test("concurrent keep-alives share a limited number of connections, and all complete")
     func burst() async throws {
         let (running, peak) = (Atomic<Int>.Box(), Atomic<Int>.Box())
         let services = FakeServices { response in

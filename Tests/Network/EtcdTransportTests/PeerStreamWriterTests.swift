@@ -100,7 +100,7 @@ struct PeerStreamWriterTests {
     }
 
     @Test("delayed messages are sent with urgent ones, or replaced by them")
-    func company() throws {
+    func urgentMessages() throws {
         let next = append(6, entries: [Entry(term: 1, index: 8)])
         _ = writer.post([append(5)], at: now, mayWait: true)
         _ = writer.post([append(6)], at: now, mayWait: true)
@@ -127,8 +127,8 @@ struct PeerStreamWriterTests {
         #expect(try written().count == 1)
     }
 
-    @Test("an idle stream sends keep-alives")
-    func beats() {
+    @Test("an idle stream sends link heartbeats")
+    func heartbeats() {
         loop.advanceTime(by: .seconds(4))
         #expect(responder.bytes.readableBytes == 2 * 26)
     }
@@ -146,7 +146,7 @@ struct PeerStreamWriterTests {
     }
 
     @Test("a stream that the peer has closed rejects messages, and is reported once")
-    func left() {
+    func closedByPeer() {
         responder.isWritable = false
         #expect(writer.post([message(1)], at: now) == 0)
         loop.run()

@@ -1,4 +1,4 @@
-//  The turns of service requests, with a manual clock.
+//  The queueing of requests to peer services, with a manual clock.
 
 import NIOCore
 import NIOEmbedded
@@ -22,7 +22,7 @@ struct RequestLimiterTests {
         #expect(started == 97)
     }
 
-    @Test("requests to a member that does not respond delay none to another")
+    @Test("requests to a member that does not respond do not delay requests to another member")
     func deadMember() {
         let loop = EmbeddedEventLoop()
         let limiter = RequestLimiter(loop: loop, loopCount: 2)

@@ -17,7 +17,7 @@ struct SnapshotDirectoryTests {
         get throws { try disk.list("/snap") }
     }
 
-    @Test("a database is synced, checked, renamed, and its directory synced, in this order")
+    @Test("a database is fsynced, checked, renamed, and its directory fsynced, in this order")
     func commit() throws {
         let notes = Locked<[String]>([])
         disk.intercept = { operation in
@@ -40,7 +40,7 @@ struct SnapshotDirectoryTests {
         #expect(try disk.info(path)?.permissions == 0o600)
     }
 
-    @Test("each database has its own temporary name, and discarding it removes the file")
+    @Test("each database has its own temporary name, and discarding it deletes the file")
     func discard() throws {
         let directory = SnapshotDirectory(path: "/snap", fileSystem: disk)
         let (first, second) = (try directory.create(), try directory.create())
@@ -51,7 +51,7 @@ struct SnapshotDirectoryTests {
         #expect(try names.isEmpty)
     }
 
-    @Test("a database that fails its check or cannot be made durable is removed")
+    @Test("a database that fails its check or cannot be made durable is deleted")
     func rejected() throws {
         struct Corrupt: Error {}
         let directory = SnapshotDirectory(path: "/snap", fileSystem: disk) { _, _ in
@@ -76,8 +76,8 @@ struct SnapshotDirectoryTests {
         }
     }
 
-    @Test("a long database is synced while it grows")
-    func keepsPace() throws {
+    @Test("a large database is fsynced while it grows")
+    func fsyncsWhileGrowing() throws {
         let file = try SnapshotDirectory(path: "/snap", fileSystem: disk).create()
         let part = ByteBuffer(repeating: 1, count: 8 << 20)
         let syncs = Atomic(0)

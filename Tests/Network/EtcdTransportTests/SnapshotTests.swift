@@ -176,7 +176,7 @@ struct SnapshotTests {
         }
     }
 
-    @Test("a full disk is reported to the sender, and the file removed")
+    @Test("a full disk is reported to the sender, and the file deleted")
     func fullDisk() async throws {
         let files = MemorySnapshots(capacity: 1 << 20)
         try await withMembers(files: files) { first, second in
@@ -278,7 +278,7 @@ struct SnapshotTests {
     }
 
     @Test("a snapshot without its database is not sent")
-    func alone() async throws {
+    func withoutDatabase() async throws {
         try await withMembers(files: MemorySnapshots()) { first, _ in
             first.transport.send([snapshotMessage(index: 9)])
             first.transport.sendSnapshot(snapshotMessage(index: 10), database: nil)

@@ -6,7 +6,7 @@ import Synchronization
 import TestSupport
 
 final class TestImage: DatabaseImage {
-    enum Trouble: Error { case unreadable }
+    enum Failure: Error { case unreadable }
 
     let imageBytes: Int
     /// Reads beyond this size fail.
@@ -27,7 +27,7 @@ final class TestImage: DatabaseImage {
 
     func readImage(at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws -> Int {
         gate?.wait()
-        if offset + buffer.count > readableBytes { throw Trouble.unreadable }
+        if offset + buffer.count > readableBytes { throw Failure.unreadable }
         // Shorter than requested, as reads can be.
         let count = buffer.count > 1 ? buffer.count * 2 / 3 : buffer.count
         for place in 0..<count { buffer[place] = Self.byte(at: offset + place, seed) }

@@ -94,17 +94,18 @@ struct HTTPClientRelayTests {
         try await server.stop()
     }
 
-    @Test("a relay waits for a silent server, unless there is a limit")
+    @Test("a relay waits for a server that does not respond, unless there is a timeout")
     func times() async throws {
-        let silent = try await RawServer { _, _, _ in .silence }
-        #expect(try await run(silent.origin, read: .milliseconds(30)) == ["", "ended timeout"])
+        let unresponsive = try await RawServer { _, _, _ in .silence }
+        #expect(
+            try await run(unresponsive.origin, read: .milliseconds(30)) == ["", "ended timeout"])
         let half = try await RawServer { _, _, _ in
             .send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\no")
         }
         #expect(
             try await run(half.origin, write: .seconds(20), read: .seconds(1))
                 == ["started 200", "o", "ended timeout"])
-        try await silent.stop()
+        try await unresponsive.stop()
         try await half.stop()
         #expect(try await run(half.origin) == ["", "ended connect"])
         #expect(try await run("nowhere") == ["", "ended badAddress"])

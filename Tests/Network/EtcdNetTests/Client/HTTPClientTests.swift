@@ -110,7 +110,7 @@ struct HTTPClientTests {
         try await server.stop()
     }
 
-    @Test("if a reused connection fails, repeatable requests are sent again once")
+    @Test("if a reused connection fails, requests that are safe to retry are retried once")
     func stale() async throws {
         let server = try await RawServer { connection, request, _ in
             request == 0 ? .send(ok("\(connection)")) : .close
@@ -122,10 +122,10 @@ struct HTTPClientTests {
     }
 
     @Test(
-        "a request's own setting for repetition has precedence over its method",
+        "a request's own retry setting has precedence over its method",
         arguments: [("PUT", nil, true), ("PUT", false, false), ("POST", true, true)]
             as [(String, Bool?, Bool)])
-    func ownWord(method: String, isRepeatable: Bool?, arrives: Bool) async throws {
+    func retrySetting(method: String, isRepeatable: Bool?, arrives: Bool) async throws {
         let server = try await RawServer { connection, request, _ in
             request == 0 ? .send(ok("\(connection)")) : .close
         }
@@ -178,7 +178,7 @@ struct HTTPClientTests {
         try await server.stop()
     }
 
-    @Test("a silent server causes a timeout")
+    @Test("a server that does not respond causes a timeout")
     func timeout() async throws {
         let server = try await RawServer { _, _, _ in .silence }
         let error = await #expect(throws: HTTPClientError.self) {
@@ -205,7 +205,7 @@ struct HTTPClientTests {
     }
 
     @Test("after a timeout on a reused connection, the other idle ones are not used")
-    func forgotten() async throws {
+    func idleConnectionsAfterTimeout() async throws {
         let server = try await RawServer { connection, request, _ in
             request == 0 ? .send(ok("\(connection)")) : .silence
         }

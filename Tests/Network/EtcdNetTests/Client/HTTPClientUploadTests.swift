@@ -93,7 +93,7 @@ struct HTTPClientUploadTests {
     }
 
     @Test("a body of another length closes the connection")
-    func lies() async throws {
+    func wrongLength() async throws {
         let server = try await RawServer { _, _, _ in .silence }
         #expect(await failure(server.origin, ["hello"], length: 10) == .source)
         #expect(await failure(server.origin, ["hello"], length: 3) == .source)

@@ -139,7 +139,7 @@ struct HTTP1BodyTests {
         #expect(client.script.closed == 0)
     }
 
-    @Test("a response without a length is complete, also for such a client")
+    @Test("a response without a length is complete, even if the client has closed its output")
     func halfClosedLongResponse() throws {
         let client = try ServedConnection()
         try client.send("GET /later HTTP/1.1\r\nHost: a\r\n\r\n")

@@ -22,22 +22,22 @@ final class ServerScript {
 /// Receives one part at a time, when the test says so.
 final class ScriptedSink: HTTPBodySink {
     let responder: any HTTPResponder
-    var isPatient: Bool
+    var appliesBackPressure: Bool
     var log: [String] = []
     var taken: EventLoopPromise<Void>?
     /// Whether it reports its parts as retained.
     var hoards = false
     private(set) var heldBytes = 0
 
-    init(responder: any HTTPResponder, isPatient: Bool) {
+    init(responder: any HTTPResponder, appliesBackPressure: Bool) {
         self.responder = responder
-        self.isPatient = isPatient
+        self.appliesBackPressure = appliesBackPressure
     }
 
     func receive(_ chunk: ByteBuffer) -> EventLoopFuture<Void> {
         log.append(String(buffer: chunk))
         if hoards { heldBytes += chunk.readableBytes }
-        guard isPatient else { return responder.eventLoop.makeSucceededVoidFuture() }
+        guard appliesBackPressure else { return responder.eventLoop.makeSucceededVoidFuture() }
         let promise = responder.eventLoop.makePromise(of: Void.self)
         taken = promise
         return promise.futureResult
@@ -69,7 +69,7 @@ struct ScriptedHandler: HTTPHandler {
             return .collect(maximum: 1)
         case "/sink", "/patient", "/hoard":
             let sink = ScriptedSink(
-                responder: responder, isPatient: head.target == "/patient")
+                responder: responder, appliesBackPressure: head.target == "/patient")
             sink.hoards = head.target == "/hoard"
             script.value.sinks.append(sink)
             return .stream(sink)

@@ -389,7 +389,7 @@ struct RemoteCallTests {
         #expect(responses == (isLimited ? 4 : 20))
     }
 
-    @Test("a silent client receives a ping, and is disconnected if it does not respond")
+    @Test("an idle client receives a ping, and is disconnected if it does not respond")
     func silence() throws {
         var settings = ListenerSettings()
         settings.http2.pingMilliseconds = 10

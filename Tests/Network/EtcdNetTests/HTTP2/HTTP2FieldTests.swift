@@ -100,7 +100,7 @@ struct HTTP2FieldTests {
     }
 
     @Test("a request can have no authority")
-    func nowhere() throws {
+    func withoutAuthority() throws {
         #expect(try exchange(Request(pseudo: ":authority", nil).pseudo, []) == "-")
     }
 
@@ -117,7 +117,7 @@ struct HTTP2FieldTests {
             $0.fields = [("content-length", "6")]
             $0.body = [message]
         },
-        Request("stated length in parts, ended by nothing") {
+        Request("stated length in parts, ended by an empty frame") {
             $0.fields = [("content-length", "000006")]
             $0.body = ["\0\0\0", "\0\u{1}m", ""]
         },
@@ -131,7 +131,7 @@ struct HTTP2FieldTests {
     ]
 
     @Test("well-formed requests are served", arguments: intact)
-    func soundRequest(request: Request) throws {
+    func wellFormedRequest(request: Request) throws {
         let client = try ServedConnection()
         try client.send(
             HTTP2Wire.preface + HTTP2Wire.settings() + request.bytes(stream: 1, isCall: false))
@@ -161,7 +161,7 @@ struct HTTP2FieldTests {
         Request("a repeated scheme") { $0.pseudo.append((":scheme", "http")) },
         Request("a repeated path") { $0.pseudo.append((":path", "/host")) },
         Request("a repeated authority") { $0.pseudo.append((":authority", "a")) },
-        Request("a pseudo field behind another") {
+        Request("a pseudo field after a regular one") {
             $0.fields = [("x", "y"), $0.pseudo.removeLast()]
         },
         Request("CONNECT with a path") { $0.pseudo[0].1 = "CONNECT" },
@@ -192,7 +192,7 @@ struct HTTP2FieldTests {
             $0.fields = [("content-length", "7")]
             $0.body = [message]
         },
-        Request("a body that is too short, ended by nothing") {
+        Request("a body that is too short, ended by an empty frame") {
             $0.fields = [("content-length", "7")]
             $0.body = [message, ""]
         },
@@ -208,7 +208,7 @@ struct HTTP2FieldTests {
             $0.fields = [("content-length", "0")]
             $0.body = [message]
         },
-        Request("trailers behind a body that is too short") {
+        Request("trailers after a body that is too short") {
             $0.fields = [("content-length", "7")]
             $0.body = [message]
             $0.trailers = [("x", "y")]
@@ -218,7 +218,7 @@ struct HTTP2FieldTests {
         Request("trailers with a bad value") { $0.trailers = [("x", "a\r\nb")] },
         Request("trailers about the connection") { $0.trailers = [("connection", "close")] },
         Request("trailers about the length") { $0.trailers = [("content-length", "0")] },
-        Request("trailers that end nothing") {
+        Request("trailers without END_STREAM") {
             $0.trailers = [("x", "y")]
             $0.trailersEnd = false
         },

@@ -1,4 +1,4 @@
-//  Limits for pings, and the timeout of silent clients.
+//  Limits for pings, and the timeout of clients that do not respond.
 
 import NIOCore
 import TestSupport
@@ -13,7 +13,7 @@ struct HTTP2KeepAliveTests {
     }
 
     @Test("pings at the permitted rate are accepted indefinitely")
-    func patient() {
+    func permittedRate() {
         var pings = ClientPings(shortestMilliseconds: 5_000)
         for count in 0..<100 {
             let admitsPing = pings.admitsPing(now: Self.at(Int64(count) * 5_000), hasStreams: true)
@@ -22,7 +22,7 @@ struct HTTP2KeepAliveTests {
     }
 
     @Test("the third ping within the interval ends the connection")
-    func impatient() {
+    func tooManyPings() {
         var pings = ClientPings(shortestMilliseconds: 5_000)
         let outcomes = (0..<4).map {
             pings.admitsPing(now: Self.at(Int64($0) * 4_999), hasStreams: true)
@@ -59,8 +59,8 @@ struct HTTP2KeepAliveTests {
         }
     }
 
-    @Test("a silent client receives a ping and is disconnected after another interval")
-    func silent() {
+    @Test("an unresponsive client receives a ping and is disconnected after another interval")
+    func unresponsiveClient() {
         var settings = HTTP2Settings()
         settings.pingMilliseconds = 1_000
         settings.pingTimeoutMilliseconds = 200

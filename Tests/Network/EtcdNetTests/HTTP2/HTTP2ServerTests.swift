@@ -144,7 +144,7 @@ struct HTTP2ServerTests {
                 + Array([[UInt8]](repeating: part, count: count).joined()))
         let sink = client.script.sinks[0]
         #expect(sink.log == ["x"])
-        sink.isPatient = false
+        sink.appliesBackPressure = false
         sink.taken?.succeed()
         #expect(sink.log.joined().utf8.count == count)
         #expect(sink.log.count <= 2 + count / HTTP2Limits.joinedPartBytes)
@@ -325,8 +325,8 @@ struct HTTP2ServerTests {
         #expect(!client.isOpen)
     }
 
-    @Test("a drain does not wait long for a silent client")
-    func drainSilent() throws {
+    @Test("a drain does not wait long for a client that does not respond")
+    func drainUnresponsiveClient() throws {
         let client = try connect()
         client.loop.drain()
         #expect(client.isOpen)

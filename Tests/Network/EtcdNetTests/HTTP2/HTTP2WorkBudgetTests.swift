@@ -1,4 +1,4 @@
-//  A connection with much input or output yields to the others of its event loop.
+//  A connection with much input or output yields to the other connections of its event loop.
 
 import HTTPTestSupport
 import NIOCore

@@ -148,7 +148,7 @@ struct ListenerTests {
         }
     }
 
-    @Test("a socket file is created and removed, and a stale one replaced")
+    @Test("a socket file is created and deleted, and a stale one replaced")
     func unixSocket() async throws {
         let directory = TemporaryDirectory()
         let path = directory.path + "/socket"
@@ -222,7 +222,7 @@ struct ListenerTests {
     }
 
     @Test(
-        "a socket that has refused connections accepts open ones later",
+        "a socket that has stopped listening accepts usable connections when it listens again",
         arguments: [false, true], [1, 2])
     func listensAgain(hasListened: Bool, stops: Int) throws {
         let socket = try BoundSocket(.tcp(host: "127.0.0.1", port: 0))
@@ -281,7 +281,7 @@ struct ListenerTests {
         }
     }
 
-    @Test("one listener may use all shared room, and another keeps its own")
+    @Test("one listener may use all shared connections, and another keeps its reserved ones")
     func sharedBound() async throws {
         let loops = EventLoops(count: 2)
         var settings = ListenerSettings(maxConnections: 1)

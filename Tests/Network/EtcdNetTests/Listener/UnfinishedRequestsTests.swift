@@ -30,7 +30,7 @@ struct UnfinishedRequestsTests {
             .map { UInt32($0.stream) }.sorted()
     }
 
-    @Test("a body that stops or only drips gets 408", arguments: ["", "x"])
+    @Test("a body that stalls or arrives too slowly gets 408", arguments: ["", "x"])
     func timeout(drop: String) throws {
         let client = try ServedConnection()
         try client.send(post("/echo", length: 100))
@@ -44,7 +44,7 @@ struct UnfinishedRequestsTests {
         #expect(client.script.seen.isEmpty)
     }
 
-    @Test("a body that is discarded has the same time")
+    @Test("a body that is discarded has the same timeout")
     func discarded() throws {
         let client = try ServedConnection()
         try client.send(post("/ignore", length: 100))
@@ -74,7 +74,7 @@ struct UnfinishedRequestsTests {
         wait(client, seconds: 100)
         #expect(client.isOpen)
         #expect(try !client.received().contains("408"))
-        client.script.sinks.first?.isPatient = false
+        client.script.sinks.first?.appliesBackPressure = false
         client.script.sinks.first?.taken?.succeed()
     }
 
@@ -170,7 +170,7 @@ struct UnfinishedRequestsTests {
         loop.advanceTime(by: .milliseconds(1))
     }
 
-    @Test("beyond the limit, those longest without progress are dropped, but no small ones")
+    @Test("beyond the limit, the requests that have stalled longest are dropped, except small ones")
     func limit() {
         let reports = Locked<[Int]>([])
         let loop = EmbeddedEventLoop()

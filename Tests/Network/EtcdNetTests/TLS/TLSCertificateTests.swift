@@ -14,7 +14,7 @@ struct TLSCertificateTests {
     private func certificate(
         _ name: String = "alice", _ dnsNames: [String] = [], _ addresses: [[UInt8]] = []
     ) throws -> X509Certificate {
-        let leaf = try TestAuthority("ca").leaf(name, dnsNames: dnsNames, addresses: addresses)
+        let leaf = try TestCA("ca").leaf(name, dnsNames: dnsNames, addresses: addresses)
         return try X509Certificate(der: try PEMDocument(pemString: leaf.certificate).derBytes)
     }
 
@@ -81,10 +81,10 @@ struct TLSCertificateTests {
     }
 
     @Test("are cached by content, up to a limit")
-    func memo() throws {
+    func cache() throws {
         var memo = PeerCertificateCache()
         for number in 0..<70 {
-            let leaf = try TestAuthority("ca").leaf("client \(number)")
+            let leaf = try TestCA("ca").leaf("client \(number)")
             let shown = try NIOSSLCertificate(bytes: Array(leaf.certificate.utf8), format: .pem)
             for _ in 0..<2 {
                 #expect(try memo.certificate(shown).commonName == "client \(number)")
@@ -106,21 +106,21 @@ struct RevocationListTests {
     @Test("contain serial numbers, in DER or PEM, with or without a next update")
     func content() throws {
         for hasNextUpdate in [true, false] {
-            let bytes = try TestAuthority.revocationList(
+            let bytes = try TestCA.revocationList(
                 [[0, 0xFF, 1], [7]], hasNextUpdate: hasNextUpdate)
             let pem = PEMDocument(type: "X509 CRL", derBytes: bytes).pemString
             for list in [try RevocationList(bytes), try RevocationList(Array(pem.utf8))] {
                 #expect(list.contains([0xFF, 1]) && list.contains([0, 0, 7]))
                 #expect(!list.contains([1]) && !list.contains([]))
             }
-            let empty = try TestAuthority.revocationList([], hasNextUpdate: hasNextUpdate)
+            let empty = try TestCA.revocationList([], hasNextUpdate: hasNextUpdate)
             #expect(try !RevocationList(empty).contains([7]))
         }
     }
 
     @Test("that are invalid are errors")
     func malformed() throws {
-        let whole = try TestAuthority.revocationList([[1], [2], [3]])
+        let whole = try TestCA.revocationList([[1], [2], [3]])
         for count in whole.indices {
             #expect(throws: TLSError.self) { try RevocationList(Array(whole[..<count])) }
         }

@@ -24,9 +24,9 @@ struct TLSContextTests {
     @Test("that do not match are rejected with etcd's texts")
     func rejections() throws {
         let directory = TemporaryDirectory()
-        let authority = try TestAuthority("ca")
-        let good = try directory.options(try authority.leaf("a"), authority: authority)
-        let other = try directory.write("other.pem", try authority.leaf("b").key)
+        let ca = try TestCA("ca")
+        let good = try directory.options(try ca.leaf("a"), ca: ca)
+        let other = try directory.write("other.pem", try ca.leaf("b").key)
         let junk = try directory.write("junk.pem", "-----BEGIN NOTHING-----\n")
         func changed(_ change: (inout TLSOptions) -> Void) throws -> String {
             var options = good
@@ -56,8 +56,8 @@ struct TLSContextTests {
     @Test("are reloaded after changes, and errors are reported once without any effect")
     func rotation() throws {
         let directory = TemporaryDirectory()
-        let authority = try TestAuthority("ca")
-        let options = try directory.options(try authority.leaf("a"))
+        let ca = try TestCA("ca")
+        let options = try directory.options(try ca.leaf("a"))
         let notices = Locked<[String]>([])
         let context = try TLSContext(options) { notice in
             let text =
@@ -69,7 +69,7 @@ struct TLSContextTests {
         }
         let first = try context.server()
         #expect(try context.server() === first)
-        let next = try authority.leaf("b")
+        let next = try ca.leaf("b")
         try directory.write("cert.pem", next.certificate)
         for _ in 0..<3 { #expect(try context.server() === first) }
         #expect(notices.withLock { $0.count } == 1)
@@ -87,19 +87,19 @@ struct TLSContextTests {
     @Test("with revoked certificates are reloaded, and until then no client is accepted")
     func revocation() throws {
         let directory = TemporaryDirectory()
-        let authority = try TestAuthority("ca")
-        let leaf = try authority.leaf("x")
-        var options = try directory.options(leaf, authority: authority)
+        let ca = try TestCA("ca")
+        let leaf = try ca.leaf("x")
+        var options = try directory.options(leaf, ca: ca)
         options.revocationFile = "\(directory.path)/list"
         let context = try TLSContext(options)
         let shown = try X509Certificate(
             NIOSSLCertificate(bytes: Array(leaf.certificate.utf8), format: .pem))
         let missing = try #require(context.rejection(ofClient: shown))
         #expect(missing == "open \(directory.path)/list: no such file or directory")
-        try directory.write("list", try TestAuthority.revocationList([[9]]))
+        try directory.write("list", try TestCA.revocationList([[9]]))
         _ = try context.server()
         #expect(context.rejection(ofClient: shown) == nil)
-        try directory.write("list", try TestAuthority.revocationList([[9], leaf.serial]))
+        try directory.write("list", try TestCA.revocationList([[9], leaf.serial]))
         _ = try context.server()
         let revoked = try #require(context.rejection(ofClient: shown))
         #expect(revoked.hasPrefix("transport: certificate serial "))
@@ -108,7 +108,7 @@ struct TLSContextTests {
         _ = try context.server()
         #expect(context.rejection(ofClient: shown)?.hasPrefix("malformed") == true)
         #expect(context.hasInvalidFiles())
-        try directory.write("list", try TestAuthority.revocationList([[9]]))
+        try directory.write("list", try TestCA.revocationList([[9]]))
         #expect(!context.hasInvalidFiles() && context.rejection(ofClient: shown) == nil)
     }
 
@@ -130,12 +130,12 @@ struct TLSContextTests {
         #expect(files.value == 3)
     }
 
-    @Test("sessions end when their authority is removed")
+    @Test("sessions end when their CA is removed")
     func sessions() throws {
         let directory = TemporaryDirectory()
-        let authority = try TestAuthority("ca")
+        let ca = try TestCA("ca")
         let context = try TLSContext(
-            try directory.options(try authority.leaf("a"), authority: authority))
+            try directory.options(try ca.leaf("a"), ca: ca))
         let first = try context.server()
         context.endSessions(at: .max)
         #expect(try context.server() === first)
@@ -164,7 +164,7 @@ struct TLSContextTests {
         ])
     func suites(name: String) throws {
         let directory = TemporaryDirectory()
-        var options = try directory.options(try TestAuthority("ca").leaf("a"))
+        var options = try directory.options(try TestCA("ca").leaf("a"))
         options.cipherSuites = [name]
         _ = try TLSContext(options).server()
     }
@@ -172,12 +172,12 @@ struct TLSContextTests {
     @Test("lists of allowed names accept only those")
     func names() throws {
         let directory = TemporaryDirectory()
-        let authority = try TestAuthority("ca")
-        let leaf = try authority.leaf("alice", dnsNames: ["a.example"])
+        let ca = try TestCA("ca")
+        let leaf = try ca.leaf("alice", dnsNames: ["a.example"])
         let shown = try X509Certificate(
             NIOSSLCertificate(bytes: Array(leaf.certificate.utf8), format: .pem))
         func admits(_ commonNames: [String], _ hostNames: [String]) throws -> Bool {
-            var options = try directory.options(leaf, authority: authority)
+            var options = try directory.options(leaf, ca: ca)
             options.allowedCommonNames = commonNames
             options.allowedHostNames = hostNames
             return try TLSContext(options).rejection(ofClient: shown) == nil

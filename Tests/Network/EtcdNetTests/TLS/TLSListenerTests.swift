@@ -99,20 +99,20 @@ private final class NotedBox: Sendable {
 @Suite("TLS connections", .oneAtATime)
 struct TLSListenerTests {
     private let directory: TemporaryDirectory
-    private let authority: TestAuthority
+    private let ca: TestCA
     private let server: TLSOptions
     private let client: TLSOptions
 
     init() throws {
         directory = TemporaryDirectory()
-        authority = try TestAuthority("ca")
-        let leaf = try authority.leaf(
+        ca = try TestCA("ca")
+        let leaf = try ca.leaf(
             "server", dnsNames: ["localhost"], addresses: [[127, 0, 0, 1]])
-        server = try directory.options(leaf, authority: authority)
+        server = try directory.options(leaf, ca: ca)
         var client = TLSOptions()
         client.dials = true
         client.trustedCAFile = server.trustedCAFile
-        let own = try authority.leaf("alice")
+        let own = try ca.leaf("alice")
         client.clientCertificateFile = try directory.write("alice.pem", own.certificate)
         client.clientKeyFile = try directory.write("alice.key", own.key)
         self.client = client
@@ -136,12 +136,12 @@ struct TLSListenerTests {
         without.clientCertificateFile = ""
         without.clientKeyFile = ""
         #expect(await line.failure(without) != nil)
-        let other = try TestAuthority("other").leaf("alice")
+        let other = try TestCA("other").leaf("alice")
         var foreign = client
         foreign.clientCertificateFile = try directory.write("other.pem", other.certificate)
         foreign.clientKeyFile = try directory.write("other.key", other.key)
         #expect(await line.failure(foreign) != nil)
-        let late = try authority.leaf("alice", age: 1_000, life: 500)
+        let late = try ca.leaf("alice", age: 1_000, life: 500)
         var expired = client
         expired.clientCertificateFile = try directory.write("late.pem", late.certificate)
         expired.clientKeyFile = try directory.write("late.key", late.key)
@@ -156,9 +156,9 @@ struct TLSListenerTests {
         try await line.stop()
     }
 
-    @Test("servers are verified by authority and name")
+    @Test("servers are verified by CA and name")
     func servers() async throws {
-        let leaf = try authority.leaf("server", dnsNames: ["elsewhere"])
+        let leaf = try ca.leaf("server", dnsNames: ["elsewhere"])
         var options = try directory.options(leaf)
         options.trustedCAFile = ""
         let line = try await Line(server: options)
@@ -166,7 +166,7 @@ struct TLSListenerTests {
         var trusting = client
         trusting.trustsAnyServer = true
         #expect(try await line.exchange(trusting) == "true -")
-        let other = try directory.write("others.pem", try TestAuthority("other").pem())
+        let other = try directory.write("others.pem", try TestCA("other").pem())
         var wrong = client
         wrong.trustedCAFile = other
         wrong.dialledServerName = "elsewhere"
@@ -177,12 +177,12 @@ struct TLSListenerTests {
         try await line.stop()
     }
 
-    @Test("presented certificates can be read without trust in them")
+    @Test("presented certificates can be read without trusting them")
     func presented() async throws {
         let line = try await Line(server: server)
         var untrusting = client
         untrusting.trustedCAFile = try directory.write(
-            "others.pem", try TestAuthority("other").pem())
+            "others.pem", try TestCA("other").pem())
         let found = try await CertificateSummary.presented(
             by: "https://127.0.0.1:\(line.listener.port ?? 0)", untrusting, timeout: .seconds(20),
             on: line.loops.next()
@@ -210,7 +210,7 @@ struct TLSListenerTests {
     func source() async throws {
         let line = try await Line(server: server, source: true)
         func exchange(_ dnsNames: [String], _ addresses: [[UInt8]]) async throws -> String? {
-            let leaf = try authority.leaf("peer", dnsNames: dnsNames, addresses: addresses)
+            let leaf = try ca.leaf("peer", dnsNames: dnsNames, addresses: addresses)
             var options = client
             options.clientCertificateFile = try directory.write("peer.pem", leaf.certificate)
             options.clientKeyFile = try directory.write("peer.key", leaf.key)
@@ -251,8 +251,8 @@ struct TLSHandshakeTests {
     private func settings(_ reasons: Reasons, _ directory: TemporaryDirectory) throws
         -> ListenerSettings
     {
-        let authority = try TestAuthority("ca")
-        let options = try directory.options(try authority.leaf("server"))
+        let ca = try TestCA("ca")
+        let options = try directory.options(try ca.leaf("server"))
         var settings = ListenerSettings()
         settings.tls = ListenerTLS(context: try TLSContext(options)) { rejection in
             reasons.all.withLock { $0.append(rejection.reason) }
@@ -329,13 +329,13 @@ struct TLSHandshakeTests {
         #expect(channels.allSatisfy { !$0.isActive })
     }
 
-    @Test("may be as many as a reconnecting fleet, if the memory allows it")
+    @Test("have a limit that grows with the memory, so that many clients can reconnect at once")
     func countMax() {
         #expect(TLSHandshakeQueue.countMax(memoryBytes: 256 << 20) == 2_048)
         #expect(TLSHandshakeQueue.countMax(memoryBytes: 8 << 30) == 16_384)
     }
 
-    @Test("must make room when the listener has used its own and the shared room")
+    @Test("are evicted when the listener has used its reserved and the shared connections")
     func fullListener() async throws {
         let loops = EventLoops(count: 1)
         let shared = SharedConnections(count: 1, loops: loops)
@@ -356,7 +356,7 @@ struct TLSHandshakeTests {
         try await loops.shutdown()
     }
 
-    @Test("have one limit for all event loops, and a flood of one loop spares young ones")
+    @Test("have one limit for all event loops, and a flood on one loop spares recent handshakes")
     func sharedBound() throws {
         let reasons = Reasons()
         let eventLoop = EmbeddedEventLoop()

@@ -1,4 +1,4 @@
-//  Authorities and certificates for tests of TLS, and their files.
+//  CAs and certificates for tests of TLS, and their files.
 
 import Crypto
 import Foundation
@@ -11,7 +11,7 @@ import X509
 @testable import EtcdTLS
 
 /// Signs certificates and revocation lists.
-struct TestAuthority {
+struct TestCA {
     let key = P256.Signing.PrivateKey()
     let certificate: Certificate
 
@@ -122,11 +122,11 @@ extension TemporaryDirectory {
     }
 
     /// Returns options with files in this directory.
-    func options(_ leaf: TestAuthority.Leaf, authority: TestAuthority? = nil) throws -> TLSOptions {
+    func options(_ leaf: TestCA.Leaf, ca: TestCA? = nil) throws -> TLSOptions {
         var options = TLSOptions()
         options.certificateFile = try write("cert.pem", leaf.certificate)
         options.keyFile = try write("key.pem", leaf.key)
-        if let authority { options.trustedCAFile = try write("ca.pem", try authority.pem()) }
+        if let ca { options.trustedCAFile = try write("ca.pem", try ca.pem()) }
         return options
     }
 }

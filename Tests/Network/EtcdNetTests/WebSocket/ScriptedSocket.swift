@@ -4,20 +4,20 @@ import NIOCore
 
 @testable import EtcdHTTPServer
 
-/// Records every message and echoes it. If `isPatient`, it accepts one at a time.
+/// Records every message and echoes it. If `appliesBackPressure`, it accepts one at a time.
 final class ScriptedSocket: HTTPBodySink {
     static let bytesMax = 1_000
 
     let writer: any WebSocketWriter
-    let isPatient: Bool
+    let appliesBackPressure: Bool
     var log: [String] = []
     var closed = 0
     var writable = 0
     var taken: EventLoopPromise<Void>?
 
-    init(_ writer: any WebSocketWriter, isPatient: Bool) {
+    init(_ writer: any WebSocketWriter, appliesBackPressure: Bool) {
         self.writer = writer
-        self.isPatient = isPatient
+        self.appliesBackPressure = appliesBackPressure
         writer.onClose = { [unowned self] in closed += 1 }
         writer.onWritable = { [unowned self] in writable += 1 }
     }
@@ -28,7 +28,7 @@ final class ScriptedSocket: HTTPBodySink {
         else { return nil }
         return .webSocket(
             WebSocketPlan(subprotocol: "Bearer", messageBytesMax: bytesMax) { writer in
-                let socket = ScriptedSocket(writer, isPatient: head.target == "/patient")
+                let socket = ScriptedSocket(writer, appliesBackPressure: head.target == "/patient")
                 script.sockets.append(socket)
                 return socket
             })
@@ -36,7 +36,7 @@ final class ScriptedSocket: HTTPBodySink {
 
     func receive(_ chunk: ByteBuffer) -> EventLoopFuture<Void> {
         log.append(String(buffer: chunk))
-        guard isPatient else {
+        guard appliesBackPressure else {
             writer.send(text: chunk)
             return writer.eventLoop.makeSucceededVoidFuture()
         }

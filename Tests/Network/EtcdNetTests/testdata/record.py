@@ -1,8 +1,8 @@
-"""Makes certificates.json: certificates of every kind with what a real etcd says to each.
+"""Makes certificates.json: certificates of every kind and whether a real etcd accepts each.
 
 Usage: record.py ETCD   (3.5.16 made the file; needs openssl)
 
-Certificates that only a newer Go rejects are asked about as etcd 3.5.33 treats them, which is built for
+Certificates that only a newer Go rejects are recorded as etcd 3.5.33 treats them, which is built for
 Go 1.25: GODEBUG has its defaults."""
 
 import json

@@ -15,26 +15,26 @@ private let oldRevision = GRPCStatus(.invalidArgument, "etcdserver: revision of 
 private let wrongPassword = GRPCStatus(
     .invalidArgument, "etcdserver: authentication failed, invalid user ID or password")
 
-/// A member that accepts only the token of the latest login.
+/// A member that accepts only the latest token that it has issued.
 private final class Accounts: Sendable {
-    let logins = Shared(0)
+    let tokensIssued = Shared(0)
     let token = Shared("")
     let password = Shared("secret")
 
-    var login: CallScript {
+    var issueToken: CallScript {
         { call, message in
             guard (try? AuthenticateRequest(decoding: message))?.password == self.password.value
             else { return call.fail(wrongPassword) }
-            self.token.value = "token \(self.logins.next())"
+            self.token.value = "token \(self.tokensIssued.next())"
             call.respond(AuthenticateResponse(token: self.token.value))
         }
     }
 }
 
-@Suite("v3 client: login", .oneAtATime, .timeLimit(.minutes(2)))
-struct LoginTests {
+@Suite("v3 client: authentication", .oneAtATime, .timeLimit(.minutes(2)))
+struct AuthenticationTests {
     @Test(
-        "logs in once for concurrent calls, and again when the token is rejected",
+        "authenticates once for concurrent calls, and again when the token is rejected",
         arguments: [invalidToken, oldRevision])
     func calls(_ rejection: GRPCStatus) async throws {
         let accounts = Accounts()
@@ -42,15 +42,16 @@ struct LoginTests {
             guard call.token == accounts.token.value else { return call.fail(rejection) }
             call.respond(PutResponse())
         }
-        try await withCluster([authenticate: accounts.login, put: write], user: root) { client, _ in
-            for logins in 1...2 {
+        try await withCluster([authenticate: accounts.issueToken, put: write], user: root) {
+            client, _ in
+            for tokensIssued in 1...2 {
                 try await withThrowingTaskGroup { group in
                     for _ in 0..<10 {
                         group.addTask { try await client.call(PutRequest(), timeout: minute) }
                     }
                     try await group.waitForAll()
                 }
-                #expect(accounts.logins.value == logins)
+                #expect(accounts.tokensIssued.value == tokensIssued)
                 accounts.token.value = "expired"
             }
             accounts.password.value = "changed"
@@ -65,7 +66,7 @@ struct LoginTests {
         let (accounts, isEnabled) = (Accounts(), Shared(false))
         let scripts: [String: CallScript] = [
             authenticate: { call, message in
-                if isEnabled.value { return accounts.login(call, message) }
+                if isEnabled.value { return accounts.issueToken(call, message) }
                 call.fail(
                     GRPCStatus(.failedPrecondition, "etcdserver: authentication is not enabled"))
             },
@@ -85,7 +86,7 @@ struct LoginTests {
     }
 
     @Test(
-        "an old revision is repeated with a certificate, but not with the token of another client")
+        "a call with an old auth revision is retried with a certificate, not with a given token")
     func certificate() async throws {
         let attempts = Shared(0)
         let write: CallScript = { call, _ in
@@ -103,7 +104,7 @@ struct LoginTests {
     }
 
     @Test(
-        "a watch logs in again when its token has expired, whatever reason the release gives",
+        "a watch authenticates again when its token has expired, whatever reason the release gives",
         arguments: [invalidToken, GRPCStatus(.permissionDenied, "etcdserver: permission denied")])
     func watches(_ rejection: GRPCStatus) async throws {
         let accounts = Accounts()
@@ -118,7 +119,7 @@ struct LoginTests {
                 }
             call.send(WatchResponse(created: true, canceled: reason != "", cancelReason: reason))
         }
-        try await withCluster([authenticate: accounts.login, watch: create], user: root) {
+        try await withCluster([authenticate: accounts.issueToken, watch: create], user: root) {
             client, _ in
             try await client.logIn(until: .now() + minute)
             accounts.token.value = "expired"
