@@ -103,7 +103,8 @@ struct AdviceTests {
         #expect(text.contains("   correct: \(meant)\n"), "\(text)")
     }
 
-    @Test("a member starts on an odd directory, as etcd does, and learns where its data are")
+    @Test(
+        "a member accepts an odd data directory name, as etcd does, and reports where its data is")
     func oddDirectory() {
         let host = ConfigHost(isInitialized: { _, _ in true })
         let outcome = load(["--data-dir", "/a # b"], host: host)

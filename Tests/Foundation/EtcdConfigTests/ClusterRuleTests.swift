@@ -166,7 +166,7 @@ struct ClusterRuleTests {
         }
     }
 
-    @Test("a host name without an address is resolved at the start, unless no address would help")
+    @Test("a host name without an address is resolved at startup, unless no address would help")
     func unresolved() {
         func outcome(_ advertised: String) -> ConfigOutcome {
             load([

@@ -67,7 +67,7 @@ struct CommandLineTests {
     }
 
     @Test(
-        "an invalid value gets its form, and the number that was meant",
+        "the error for an invalid value names the expected format and the likely number",
         arguments: [
             ("quota-backend-bytes=8G", "of bytes", "8589934592"),
             ("max-request-bytes=1.5MiB", "of bytes", "1572864"),
@@ -146,7 +146,8 @@ struct CommandLineTests {
     }
 
     @Test(
-        "shows help whatever else is there", arguments: ["-h", "--help", "-help", "--help=false"])
+        "shows the help regardless of other arguments",
+        arguments: ["-h", "--help", "-help", "--help=false"])
     func help(_ word: String) {
         for words in [[word], ["--name", "a", word, "--bogus"], ["config", "check", word]] {
             guard case .help(let text) = load(words) else {

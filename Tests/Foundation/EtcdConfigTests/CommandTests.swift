@@ -32,7 +32,7 @@ struct CommandTests {
         }
     }
 
-    @Test("the manual page names every setting and command, and contains no accidental requests")
+    @Test("the man page names every setting and command, and contains no accidental roff requests")
     func manual() {
         let page = ManualPage.roff
         for setting in Setting.all {
@@ -85,7 +85,7 @@ struct CommandTests {
             ),
             ([], "http://localhost:2379"),
         ])
-    func aim(flags: [String], endpoint: String) {
+    func healthCheckAddresses(flags: [String], endpoint: String) {
         let advertised =
             flags.isEmpty ? [] : ["--advertise-client-urls", "http://10.0.0.1:2379"]
         #expect(query(flags + advertised)?.endpoints == [endpoint])

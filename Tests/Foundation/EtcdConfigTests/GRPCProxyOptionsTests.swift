@@ -11,7 +11,7 @@ private func parse(_ words: String...) -> GRPCProxyOptions.Outcome {
 
 @Suite("gRPC proxy command line", .oneAtATime)
 struct GRPCProxyOptionsTests {
-    @Test("own flags and settings of a member can be mixed")
+    @Test("the proxy's flags and the settings of a member can be mixed")
     func flags() throws {
         let outcome = parse(
             "--endpoints=a:1,b:2", "--namespace", "app/", "--resolver-prefix=/p",

@@ -1,6 +1,7 @@
-//  Where the member of the image keeps its data.
+//  The choice of the data directory in the container image.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
 private struct FakeContainer: ContainerFiles {
@@ -26,9 +27,10 @@ private struct FakeContainer: ContainerFiles {
     }
 }
 
+@Suite(.oneAtATime)
 struct ImageDirectoryTests {
     @Test(
-        "takes the place with data, and otherwise the one on a volume",
+        "chooses the directory that has data, and otherwise the one on a volume",
         arguments: [
             ("/default.etcd", "/default.etcd"), ("/var/lib/etcd", "/var/lib/etcd/default.etcd"),
             ("/opt/bitnami/etcd", "/opt/bitnami/etcd/default.etcd"),
@@ -41,7 +43,7 @@ struct ImageDirectoryTests {
         #expect(FakeContainer(volumes: all, data: [directory: "a"]).directory() == directory)
     }
 
-    @Test("resolves a relative log beside a relative data directory")
+    @Test("resolves a relative WAL directory beside a relative data directory")
     func relativePaths() {
         let container = FakeContainer(data: ["/var/lib/etcd/data": "a"])
         let config = started(container.outcome(["--data-dir=data", "--wal-dir=log"]))
@@ -66,7 +68,7 @@ struct ImageDirectoryTests {
         #expect(container.directory(["--data-dir=/data"]) == "/data")
     }
 
-    @Test("stops and names several places with data, unless they are one directory")
+    @Test("exits and names the directories if several have data, unless they are the same one")
     func severalPlaces() {
         var container = FakeContainer(data: ["/default.etcd": "a", "/bitnami/etcd/data": "b"])
         guard case .failure(let message, 1) = container.outcome() else {
@@ -78,7 +80,7 @@ struct ImageDirectoryTests {
         #expect(container.directory() == "/default.etcd")
     }
 
-    @Test("moves only a relative directory to where a user without root can write")
+    @Test("moves only a relative directory to where a non-root user can write")
     func withoutRoot() {
         let container = FakeContainer(isRoot: false)
         #expect(container.directory() == "/var/lib/etcd/default.etcd")

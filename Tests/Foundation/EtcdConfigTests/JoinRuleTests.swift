@@ -48,7 +48,7 @@ struct JoinRuleTests {
         #expect(code == 1)
     }
 
-    @Test("all settings are passed on, and the member forms no new cluster")
+    @Test("all settings are passed on, and the member bootstraps no new cluster")
     func values() throws {
         let config = try #require(
             started(

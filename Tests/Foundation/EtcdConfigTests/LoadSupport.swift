@@ -63,7 +63,8 @@ func check(
 func printed(
     _ arguments: [String], _ environment: [String: String] = [:], files: [String: String] = [:]
 ) -> String {
-    guard case .print(let text) = load(["config", "print"] + arguments, environment, files: files)
-    else { return "" }
-    return text
+    switch load(["config", "print"] + arguments, environment, files: files) {
+    case .print(let text), .check(let text, _): text
+    default: ""
+    }
 }

@@ -34,7 +34,8 @@ private func write(_ text: String, to path: String) throws {
     fputs(text, file)
 }
 
-/// The settings that a new configuration may need: not those without effect or for older ones.
+/// The settings that a new configuration may need, without those that have no effect or exist only
+/// for older configurations.
 private let current = Setting.all.filter { setting in
     setting.support == .supported && setting.deprecation == nil && setting.name != "debug"
         && !FeatureGate.allCases.contains { $0.formerFlag == setting.name }
@@ -98,6 +99,20 @@ struct ManualTests {
         }
         if rewrites { try write(shown, to: "config/help.txt") }
         #expect(try text(of: "config/help.txt") == shown, "run with CONFIG_MANUAL_REWRITE=1")
+    }
+
+    @Test("--help begins with one screen, whose commands and flags exist")
+    func overview() throws {
+        let lines = try text(of: "config/help.txt")
+            .split(separator: "\n", omittingEmptySubsequences: false)
+        let screen = lines.prefix { $0 != "Usage:" }
+        #expect((1...24).contains(screen.count))
+        #expect(screen.allSatisfy { $0.count <= 80 })
+        for line in screen where line.hasPrefix("  ") {
+            let words = line.split(separator: " ").prefix(line.hasPrefix("  --") ? 1 : 2)
+            let entry = "  " + words.joined(separator: " ")
+            #expect(lines.dropFirst(screen.count).contains { $0.hasPrefix(entry) }, "\(entry)")
+        }
     }
 
     @Test("the KEY=VALUE sample loads, and contains every current setting")

@@ -195,6 +195,18 @@ struct ConfigFileTests {
         }
     }
 
+    @Test(
+        "`config print` fails for a file that is missing, malformed or invalid",
+        arguments: [[:], ["/c.yml": "name: [a"], ["/c.yml": "heartbeat-interval: 90000"]])
+    func printedWithErrors(files: [String: String]) {
+        let outcome = load(["config", "print", "--config-file=/c.yml"], files: files)
+        guard case .check(let text, exitCode: 1) = outcome else {
+            Issue.record("\(outcome)")
+            return
+        }
+        #expect(text.contains("\n# 1. error: "))
+    }
+
     @Test("secrets are not printed as values")
     func secrets() {
         let text = EtcdConfigTests.printed(

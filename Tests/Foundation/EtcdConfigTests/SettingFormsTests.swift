@@ -94,7 +94,8 @@ struct SettingFormsTests {
     }
 
     @Test(
-        "as an alias, which is warned about", arguments: Setting.all.filter { !$0.aliases.isEmpty })
+        "can be set by its alias, with a warning",
+        arguments: Setting.all.filter { !$0.aliases.isEmpty })
     func alias(_ setting: Setting) {
         for alias in setting.aliases {
             let words = ["--\(alias)=\(sample(setting))"]

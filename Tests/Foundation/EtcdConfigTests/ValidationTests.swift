@@ -207,7 +207,7 @@ struct ValidationTests {
         }
     }
 
-    @Test("report all problems at once, at the start and in the check")
+    @Test("report all problems at once, at startup and in `config check`")
     func allAtOnce() {
         let words = [
             "--name=a", "--election-timeout=400", "--peer-cert-file=/c", "--log-level=loud",
@@ -287,7 +287,7 @@ struct ValidationTests {
         #expect(started(load(words))?.compaction == expected)
     }
 
-    @Test("limit the request size to what the log can store")
+    @Test("limit the request size to what the Raft log can store")
     func endlessRequests() {
         let outcome = load(["--max-request-bytes=18446744073709551615"])
         #expect(started(outcome)?.maxRequestBytes == 268_369_920)

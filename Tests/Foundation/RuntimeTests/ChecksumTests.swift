@@ -27,7 +27,7 @@ import Testing
         }
     }
 
-    @Test("they also agree on data that the instruction takes in lanes")
+    @Test("instruction and tables agree on data that the instruction processes in lanes")
     func lanes() {
         var random = RandomSource(seed: 2)
         let bytes = Bytes((0..<100_000).map { _ in UInt8(random.below(256)) })

@@ -1,4 +1,4 @@
-//  Decompression of samples made by gzip, and of damaged ones.
+//  Decompression of samples made by gzip, and of corrupted ones.
 
 import RuntimeCore
 import TestSupport
@@ -99,7 +99,7 @@ struct GzipTests {
         #expect(outcome([]) == .failure(.truncated))
     }
 
-    @Test("damage is detected, without a crash")
+    @Test("corruption is detected, without a crash")
     func corrupted() {
         let input = Self.bytes(GzipSample.lines)
         let content = outcome(input)

@@ -8,7 +8,7 @@ import Testing
 
 @Suite("Interrupted calls", .oneAtATime)
 struct InterruptionTests {
-    @Test("are repeated a limited number of times")
+    @Test("are retried a limited number of times")
     func again() {
         for (interruptions, code) in [(0, 0), (3, 0), (3, ENOSPC), (.max, EINTR)] as [(Int, CInt)] {
             var calls = 0

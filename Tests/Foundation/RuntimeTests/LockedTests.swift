@@ -48,7 +48,7 @@ struct LockedTests {
         #expect(shared.failures.total == 0)
     }
 
-    @Test("readers that relieve each other do not starve a writer")
+    @Test("overlapping readers do not starve a writer")
     func starvation() async throws {
         let shared = Shared()
         let end = ContinuousClock.now + .seconds(30)
@@ -61,7 +61,8 @@ struct LockedTests {
             }
             while !shared.isOver.load(ordering: .sequentiallyConsistent) {
                 guard ContinuousClock.now < end else { return shared.failures.add() }
-                // A reader stays until the other has come in, unless that one has to wait.
+                // A reader holds the lock until the second reader has it too, unless the second
+                // reader has to wait.
                 shared.pair.read { _ in
                     shared.entries.add()
                     let own = shared.entries.total
@@ -86,7 +87,7 @@ struct LockedTests {
         }
     #endif
 
-    @Test("an error releases the lock, and the value ends with it")
+    @Test("an error releases the lock, and the value is freed together with the lock")
     func lifetime() {
         struct Failure: Error {}
         weak var value: Counter?

@@ -1,11 +1,13 @@
-//  Advice for the place where the program runs.
+//  Advice that depends on the platform on which the program runs.
 
 import Glibc
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import RuntimePosix
 
+@Suite(.oneAtATime)
 struct PlatformTests {
     @Test("is a container or a pod only in our image")
     func detection() {
@@ -18,7 +20,7 @@ struct PlatformTests {
     }
 
     @Test(
-        "adds the step that can be taken there",
+        "adds the next step that fits the platform",
         arguments: [
             (Platform.host, AdviceTopic.readOnlyFileSystem, "ReadWritePaths="),
             (.container, .readOnlyFileSystem, "mount a volume"),
@@ -33,7 +35,7 @@ struct PlatformTests {
     }
 
     @Test(
-        "tells a read-only disk from the read-only mount of a sandbox",
+        "distinguishes a read-only disk from the read-only mount of a sandbox",
         arguments: [
             ("/x/db", false), ("/x/old/db", true), ("/x/older", false), ("/x/new disk/a/b", true),
             ("/x/hidden", false), ("/x/old/memory/db", false),

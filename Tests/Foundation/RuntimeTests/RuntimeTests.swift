@@ -52,7 +52,7 @@ struct FileTests {
         }
     }
 
-    @Test("directories are created with their parents, listed in order, and removed as trees")
+    @Test("directories are created with their parents, listed in order, and deleted as trees")
     func directories() throws {
         let deep = "\(directory.path)/x/y"
         try files.createDirectory(deep, permissions: 0o700)
@@ -69,7 +69,7 @@ struct FileTests {
         #expect(try files.list(directory.path).isEmpty)
     }
 
-    @Test("the removal of a tree removes symbolic links, not their targets")
+    @Test("the deletion of a tree deletes symbolic links, not their targets")
     func linksInTrees() throws {
         let tree = "\(directory.path)/tree"
         let target = "\(directory.path)/target"

@@ -65,7 +65,7 @@ struct ThreadPoolTests {
         await pool.shutdown()
     }
 
-    @Test("a shutdown waits for running work, and drops all other")
+    @Test("a shutdown waits for running work, and drops the queued work")
     func shutdown() async throws {
         let pool = ThreadPool(name: "test", threadsMax: 1)
         let (started, ended, latch) = (Counter(), Counter(), Latch())

@@ -6,7 +6,7 @@ import Testing
 
 @testable import EtcdCtl
 
-/// A shell script whose processes append their ids, or other words, to the file `$LOG`.
+/// A shell script whose processes append their IDs, or other words, to the file `$LOG`.
 private struct Script {
     let task: Task<ChildProcess.Failure?, Never>
     private let path = "/tmp/child-process-test-\(UInt64.random(in: 0 ... .max))"

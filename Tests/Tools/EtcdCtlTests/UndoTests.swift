@@ -30,7 +30,7 @@ struct UndoTests {
         }
     }
 
-    @Test("a long series is summed up, but hides no larger change, and ends at a pause")
+    @Test("a long series of changes is summarized, but ends at a larger change or a pause")
     func series() {
         let events =
             (100..<200).map { put("k\($0)", at: $0) } + ["a", "b"].map { put($0, at: 200) }
@@ -56,7 +56,9 @@ struct UndoTests {
         }
     }
 
-    @Test("the suggested undo is a burst, and ignores leases", arguments: [true, false])
+    @Test(
+        "the suggested undo covers a burst of changes, and ignores keys with leases",
+        arguments: [true, false])
     func largestLoss(hasTimes: Bool) {
         let locks = (0..<9).map { "lock\($0)" }
         var events = locks.map {
@@ -107,8 +109,8 @@ struct UndoTests {
         #expect(suggestion(script) == "10..309")
     }
 
-    @Test("the suggested undo names all that it touches, and what it leaves")
-    func suggestionIsHonest() throws {
+    @Test("the suggested undo says which keys it changes, and which it leaves unchanged")
+    func suggestionNamesItsScope() throws {
         func loss(_ events: [Event]) throws -> Loss {
             // One second for each revision.
             let times = (1...9).map { ($0, RevisionTime(revision: $0, time: $0 * 1_000)) }
@@ -128,10 +130,10 @@ struct UndoTests {
         #expect(!many.isOneOfSeveral)
     }
 
-    @Test("a reversal takes back only its revisions, also from its file")
+    @Test("a reversal reverts only its revisions, also from its file")
     func reversal() throws {
         // The steps of each key in revisions 4 to 8: a value, `-` for a deletion, `L` for a value
-        // with a lease, or a blank. Revisions 5 and 6 are taken back.
+        // with a lease, or a blank. Revisions 5 and 6 are reverted.
         let steps = [
             "changed": "ab   ", "twice": "abc  ", "deleted": "a -  ", "created": " a   ",
             "recreated": "a-b  ", "transient": " a-  ", "restored": "ab a ", "gone": " a - ",
@@ -238,7 +240,7 @@ struct UndoTests {
         #expect(Bytes([0x2F, 0xFF, 0x0A, 0x27]).shellText == #"$'/\xff\x0a\x27'"#)
     }
 
-    @Test("a resumed undo spares what has changed or was deleted, but not what has expired")
+    @Test("a resumed undo skips keys that were changed or deleted, but not keys that have expired")
     func resumption() throws {
         var old = KeySet(revision: 5)
         for key in ["changed", "deleted", "expired", "open", "\u{0}"].map({ Bytes($0) }) + [[0xFF]]

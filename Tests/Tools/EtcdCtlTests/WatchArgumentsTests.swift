@@ -34,7 +34,7 @@ import Testing
         #expect(arguments.command == command)
     }
 
-    @Test("Keys of variables come with a command only")
+    @Test("Keys from environment variables allow a command, but no key as an argument")
     func variables() throws {
         let arguments = try Self.parse("watch -- echo x", key: "k", rangeEnd: "l")
         #expect(arguments.keys == ["k", "l"])

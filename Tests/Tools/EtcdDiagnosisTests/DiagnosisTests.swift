@@ -93,7 +93,7 @@ private let faults: [Fault] = [
     Fault("older-permission-checks", .warning, "c runs etcd 3.5.16") {
         $0.setMetrics(0, "etcd_swift_auth_enabled 1")
         for place in 0..<3 { $0.members[place].status?.version = "3.5.16" }
-        // This is how the console sees a member of etcd.
+        // This is how the console sees a member that runs etcd.
         $0.members[2].metrics = nil
         $0.members[2].status?.header = nil
     },
@@ -358,7 +358,7 @@ struct DiagnosisTests {
         }
     }
 
-    @Test("every rule has a fault")
+    @Test("every rule has a test case")
     func complete() {
         for (number, rule) in Diagnosis.rules.enumerated() {
             #expect(faults.contains { !rule($0.measured).isEmpty }, "rule \(number)")
@@ -401,7 +401,7 @@ struct DiagnosisTests {
         #expect(report.json.contains("a \\\"quoted\\\" reason"))
     }
 
-    @Test("of the members that wait, the one with the first row of the manual comes first")
+    @Test("waiting members are listed in the order of their situations in the manual")
     func waits() {
         var measured = Measurements.healthy()
         for (place, situation) in [(1, Situation.noMajority), (2, .wrongSettings)] {
@@ -422,7 +422,7 @@ struct DiagnosisTests {
         #expect(Diagnosis.findings(in: measured)[1].step?.contains("tls.md") == true)
     }
 
-    @Test("the majority decides who has the wrong keys, not the alarm")
+    @Test("the majority decides which member has the wrong keys, not the alarm")
     func majority() {
         var measured = Measurements.healthy("a", "b", "c")
         measured.members[0].hash?.hash = 8
@@ -441,7 +441,7 @@ struct DiagnosisTests {
     }
 
     @Test(
-        "the remedy frees what needs the space",
+        "the suggested step depends on what uses the space",
         arguments: [
             (50, 4_000, 5_000, true, "alarm disarm"),
             (90, 0, 5, true, "compact 5000"),

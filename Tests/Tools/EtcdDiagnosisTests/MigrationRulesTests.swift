@@ -9,7 +9,7 @@ import Testing
 @Suite("Diagnosis of a migration", .oneAtATime)
 struct MigrationRulesTests {
     @Test(
-        "another revision is a problem, unless the member lags or is just changing",
+        "a different revision is a problem, unless the member lags or its revision is changing",
         arguments: ["etcd_debugging_auth_revision", "etcd_debugging_mvcc_current_revision"])
     func revisions(metric: String) {
         func page(_ revision: Int, applied: Int = 50) -> String {

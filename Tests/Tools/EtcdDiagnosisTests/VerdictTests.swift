@@ -21,10 +21,11 @@ struct VerdictTests {
         peers.map { "etcd_network_active_peers{Remote=\"\($0)\"} 1\n" }.joined()
     }
 
-    @Test("a healthy cluster comes with what was checked")
+    @Test("the report on a healthy cluster lists what was checked")
     func healthy() {
         let report = report {
-            // None of these is due, nor is a certificate with a short life before its last hours.
+            // None of these causes a finding. A short-lived certificate causes one only in its last
+            // hours.
             $0.add("new", lifetime: 90 * Measurements.day, left: 25 * Measurements.day)
             $0.add("short", lifetime: Measurements.day, left: Measurements.day / 2)
             for place in 0..<3 {
@@ -99,7 +100,7 @@ struct VerdictTests {
         #expect(ConnectionMistake(error: "dial a:2379: connection refused") == nil)
     }
 
-    @Test("one side of a partition does not speak for the cluster")
+    @Test("the view from one side of a partition is not reported as the state of the cluster")
     func partition() {
         let minority = report {
             $0.isolate(0)

@@ -1,6 +1,7 @@
 //  What the hook of the Helm chart accepts, waits for and refuses.
 
 import EtcdProto
+import TestSupport
 import Testing
 
 @testable import EtcdHelmHook
@@ -56,6 +57,7 @@ extension ReleaseChange {
     }
 }
 
+@Suite(.oneAtATime)
 struct ReleaseChangeTests {
     @Test(
         "accepts an installation, and any size and update of a healthy cluster",
@@ -85,7 +87,7 @@ struct ReleaseChangeTests {
         #expect(change.objection == nil)
     }
 
-    @Test("accepts the way back from an update that is stuck at its first pod")
+    @Test("accepts reverting an update that is stuck at its first pod")
     func stuckUpdate() {
         var change = ReleaseChange.running(3, down: [2], scheme: "http")
         change.sets[0].template = .standard("second")
@@ -171,7 +173,7 @@ struct ReleaseChangeTests {
         #expect(change.restartingAll.objection?.kind == (isAccepted ? nil : .temporary))
     }
 
-    @Test("lets an update that is under way end first")
+    @Test("waits for an update in progress to finish")
     func updateUnderWay() {
         var change = ReleaseChange.running(3)
         change.sets[0].template.checksum = "second"
@@ -179,13 +181,15 @@ struct ReleaseChangeTests {
         #expect(change.objects(.precaution, "not yet restarted etcd-1"))
     }
 
-    @Test("restarts pods without volumes only if the others keep the data", arguments: [1, 2, 3])
+    @Test(
+        "restarts pods without volumes only if the other members keep the data",
+        arguments: [1, 2, 3])
     func ephemeral(size: Int) {
         var change = ReleaseChange.running(size)
         change.target.template.isEphemeral = true
         #expect(change.objection == nil)
         #expect(change.restartingAll.objects(.final, "without persistence") == (size < 3))
-        // Neither does the data reach a first claim.
+        // A pod also loses its data when it gets its first volume claim.
         change.target.template.isEphemeral = false
         change.pods[0].settings.isEphemeral = true
         #expect(change.restartingAll.objects(.final, "without persistence") == (size < 3))
@@ -200,7 +204,7 @@ struct ReleaseChangeTests {
         #expect(change.objects(.temporary, "replicaCount=3"))
     }
 
-    @Test("counts pods that have lost their StatefulSet, but not those that are going")
+    @Test("counts pods that have lost their StatefulSet, but not those that are terminating")
     func size() {
         var change = ReleaseChange.running(3, to: 1)
         change.sets = []
@@ -240,8 +244,9 @@ struct ReleaseChangeTests {
     }
 }
 
+@Suite(.oneAtATime)
 struct ShrinkPlanTests {
-    /// Members with the ids of their pods' numbers, and one outside Kubernetes.
+    /// Members with the IDs of their pods' numbers, and one outside Kubernetes.
     private func plan(
         _ size: Int, to wanted: Int, members: [Int], learners: [Int] = [], serving: Set<Int>
     )
@@ -273,7 +278,7 @@ struct ShrinkPlanTests {
         #expect(try plan(3, to: 1, members: [0], serving: [0]).nextRemoval() == nil)
     }
 
-    @Test("removes nothing unless all that stay serve as voters")
+    @Test("removes no member unless all remaining members serve as voters")
     func staying() {
         let plans = [
             plan(3, to: 1, members: [0, 1, 2], serving: [1, 2]),

@@ -120,7 +120,7 @@ import Testing
         try await expectEqualRestore()
     }
 
-    @Test("A backup may have more than its name says, and lie inside a segment (1044, 844)")
+    @Test("A backup may be newer than its name says, and lie inside a segment (1044, 844)")
     func backupAheadOfItsName() async throws {
         try await addSegments(1)
         let named = member.lineage
@@ -149,7 +149,7 @@ import Testing
         #expect(before.revision == 4)
     }
 
-    @Test("A long chain is committed and compacted on its way (etcd-druid, proposal 2)")
+    @Test("A long chain is committed and compacted during the replay (etcd-druid, proposal 2)")
     func longChain() async throws {
         let replay = try await restore()
         let value = Bytes([UInt8](repeating: 1, count: 1 << 20))
@@ -248,7 +248,7 @@ import Testing
     // MARK: Uploads
 
     @Test("An idle member sends nothing, and another member continues where one has stopped")
-    func takeover() async throws {
+    func anotherMemberContinues() async throws {
         let other = try ArchivingMember(place)
         try await addSegments(2)
         member.queries = []
@@ -284,7 +284,7 @@ import Testing
         try await expectEqualRestore(to: small)
     }
 
-    @Test("An upload that the store has corrupted and kept is repeated")
+    @Test("An upload that the store has corrupted and kept is retried")
     func corruptedUpload() async throws {
         member.corruptsUploads = true
         try await addSegments(1)
@@ -301,7 +301,8 @@ import Testing
     }
 
     @Test(
-        "A copy adds nothing to the archive, and both clusters leave the line", arguments: [1, 9])
+        "A copied cluster adds nothing to the archive, and both clusters leave the backup line",
+        arguments: [1, 9])
     func copy(puts: Int) async throws {
         let copy = try ArchivingMember(place)
         try await addSegments(1)
@@ -316,7 +317,7 @@ import Testing
     }
 
     @Test("A segment stays while a backup needs one of its entries")
-    func removal() async throws {
+    func retention() async throws {
         try await addSegments(3)
         for (index, left) in [(3, 3), (4, 2), (6, 2), (.max, 0)] as [(UInt64, Int)] {
             try await member.store.removeSegments(of: member.lineage.line, through: index)

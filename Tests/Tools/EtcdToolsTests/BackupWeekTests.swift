@@ -94,7 +94,7 @@ private final class Week {
         clock.advance(milliseconds: 3_600_000)
     }
 
-    /// The number of backups that were reported as damaged or missing.
+    /// The number of backups that were reported as corrupted or missing.
     var lost: Int {
         var text = MetricsText()
         metrics.write(into: &text)
@@ -114,7 +114,7 @@ private final class Week {
 }
 
 @Suite(.oneAtATime) struct BackupWeekTests {
-    @Test("After a wrong clock, the latest backup is that of the last entry, and no time selects")
+    @Test("After a wrong clock, the latest backup is chosen by index, and an ambiguous time fails")
     func wrongClock() async throws {
         let backups = [("2026", 1), ("2099", 2), ("2027", 3)].compactMap { year, index in
             StoredBackup(
@@ -130,17 +130,17 @@ private final class Week {
         }
     }
 
-    @Test("Every hour of a week can be restored; damage is reported an hour later")
+    @Test("Every hour of a week can be restored; corruption is reported an hour later")
     func week() async throws {
         let week = try Week()
         let files = week.place.files
-        // At these hours, an earlier backup is damaged: one byte, its end, and the whole file.
-        let damages: [Int: (inout [UInt8]) -> Void] = [
+        // At these hours, an earlier backup is corrupted: one byte, its end, and the whole file.
+        let corruptions: [Int: (inout [UInt8]) -> Void] = [
             30: { $0[$0.count / 2] ^= 1 }, 90: { $0.removeLast(512) }, 150: { $0 = [] },
         ]
         while week.states.count < Week.hours {
             let hour = week.states.count
-            guard let corrupt = damages[hour] else {
+            guard let corrupt = corruptions[hour] else {
                 try await week.pass()
                 continue
             }
@@ -156,7 +156,7 @@ private final class Week {
             #expect(week.lost == before + 1, "hour \(hour)")
             try files.write(content, to: path)
         }
-        #expect(week.lost == damages.count)
+        #expect(week.lost == corruptions.count)
 
         let line = try BackupSource.line("", of: await week.store.files(), in: week.url)
         let archive = try await LineArchive(line, in: week.store, BackupDownload())
@@ -169,7 +169,7 @@ private final class Week {
             try files.write(image, to: restored)
             #expect(try week.content(of: restored) == state, "hour \(hour)")
         }
-        // The same by the tool.
+        // The tool gives the same result.
         let time = ManualClock.start.advanced(byMilliseconds: 100 * 3_600_000).wall
         let code = await RecoveryTools.run(
             program: "etcd-swift",

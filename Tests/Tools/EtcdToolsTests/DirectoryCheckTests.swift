@@ -1,4 +1,4 @@
-//  The check finds everything that would prevent a start, with its position.
+//  The check finds everything that would prevent a startup, with its position.
 
 import EtcdCommandLine
 import EtcdDataDirectory
@@ -29,7 +29,7 @@ import Testing
         return survey.segments[segment].usedBytes
     }
 
-    @Test("An intact directory has no findings, and is not changed")
+    @Test("An intact directory passes the check, and is not changed")
     func intact() throws {
         let names = try place.segments()
         let before = try (names + [place.data.database]).map { try place.bytes($0) }
@@ -47,7 +47,7 @@ import Testing
     @Test("A changed byte in a middle segment is reported, and later segments are read")
     func middle() throws {
         let segment = try place.segments()[1]
-        try place.damage(segment, at: 2000)
+        try place.corrupt(segment, at: 2000)
         let survey = try DataDirectoryInspection(place.data)
         let finding = try #require(survey.findings.first)
         #expect(finding.severity == .corruption)
@@ -61,7 +61,7 @@ import Testing
         #expect(text.contains("corrupted: \(segment) at byte \(offset)"))
     }
 
-    @Test("A torn write at the end is a note, because a start repairs it")
+    @Test("A torn write at the end is a note, because a startup repairs it")
     func torn() throws {
         let last = try #require(try place.segments().last)
         let end = try usedBytes(try place.segments().count - 1)
@@ -115,7 +115,7 @@ import Testing
         #expect(survey.findings.contains { $0.text.contains("follows entry") })
     }
 
-    @Test("A database ahead of the log shows that the end of the log is missing")
+    @Test("A database ahead of the WAL shows that the end of the WAL is missing")
     func ahead() throws {
         try place.files.remove(place.data.database)
         try place.makeDatabase(place.data.database, keys: 10, applied: 44)
@@ -125,13 +125,13 @@ import Testing
         #expect(survey.findings[0].text.contains("the WAL ends at 43"))
     }
 
-    @Test("Damaged pages of the database are reported")
+    @Test("Corrupted pages of the database are reported")
     func pages() throws {
         try place.files.remove(place.data.database)
         try place.makeDatabase(place.data.database, keys: 100, applied: 40)
         let size = try place.bytes(place.data.database).count
         for page in 4..<size / 4096 {
-            try place.damage(place.data.database, at: page * 4096 + 8)
+            try place.corrupt(place.data.database, at: page * 4096 + 8)
         }
         let survey = try DataDirectoryInspection(place.data)
         #expect(survey.problemCount >= 1)
@@ -154,7 +154,7 @@ import Testing
         #expect(intact.findings.isEmpty)
         #expect(intact.snapshot?.path == path)
 
-        try place.damage(path, at: 100)
+        try place.corrupt(path, at: 100)
         let corrupted = try DataDirectoryInspection(place.data)
         #expect(corrupted.findings.first?.path == path)
         #expect(corrupted.findings.first?.text.contains("checksum") == true)
@@ -163,7 +163,7 @@ import Testing
         let missing = try DataDirectoryInspection(place.data)
         #expect(missing.findings.first?.path == path)
         #expect(missing.findings.first?.text.contains("recorded in the WAL, but missing") == true)
-        // The log starts at the beginning, so that a start does not need the snapshot.
+        // The WAL starts at the beginning, so that a startup does not need the snapshot.
         #expect(missing.canStart && missing.problemCount == 1)
     }
 

@@ -66,7 +66,7 @@ import Testing
         try [directory.root, directory.wal].map(place.files.list)
     }
 
-    @Test("Data is moved aside only when told to, and stays usable")
+    @Test("Data is moved aside only on request, and stays usable")
     func moveAside() async throws {
         #expect(try await restore(keys: 1, "--dry-run") == 0)
         #expect(try place.files.info("\(place.root)/new") == nil)

@@ -40,7 +40,7 @@ import Testing
         #expect(try DataDirectoryInspection(place.data).findings.isEmpty)
     }
 
-    @Test("A backup whose snapshot has another member id elects a leader")
+    @Test("A backup whose snapshot has another member ID elects a leader")
     func backup() throws {
         let original = Member(id: MemberID(0xDEAD), peerURLs: ToolDirectory.local.peerURLs)
         try place.files.createDirectory(place.data.snapshots, permissions: 0o700)
@@ -90,7 +90,7 @@ import Testing
         }
     }
 
-    @Test("A log that ends before the database is not changed")
+    @Test("A WAL that ends before the database is not changed")
     func databaseAhead() throws {
         try place.makeMember(entries: 10, commit: 8)
         var opened = try Bootstrap.open(place.data, in: place.files)
@@ -144,7 +144,7 @@ import Testing
         #expect(lines.contains("member \(local) was a learner and is now a voting member"))
     }
 
-    @Test("Members added by the log are removed, and those removed by it are ignored")
+    @Test("Members added by the Raft log are removed, and those removed by it are ignored")
     func followsChanges() throws {
         let added = Member(id: MemberID(0xADD), peerURLs: ["http://127.0.0.1:77"])
         let removed = ToolDirectory.initialMembers[1].id
@@ -193,12 +193,12 @@ import Testing
         #expect(!(try changes(after: 4).contains { $0.node == local }))
     }
 
-    @Test("A damaged directory is not changed")
+    @Test("A corrupted directory is not changed")
     func corrupted() throws {
         try place.makeMember(entries: 40, commit: 43)
         try place.makeDatabase(place.data.database, keys: 1)
         let segment = try place.segments()[1]
-        try place.damage(segment, at: 2000)
+        try place.corrupt(segment, at: 2000)
         let before = try place.bytes(segment)
         let error = #expect(throws: ToolError.self) {
             try QuorumRecovery(directory: place.data, peerURLs: nil).run()

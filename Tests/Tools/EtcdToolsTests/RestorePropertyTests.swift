@@ -1,4 +1,5 @@
-//  Random histories and damaged stores, through the code of `list --check`, `restore` and `undo`.
+//  Random writes and corrupted backup stores, through the code of `list --check`, `restore` and
+//  `undo`.
 
 import EtcdBackend
 import EtcdBackup
@@ -14,7 +15,7 @@ import Testing
 
 @testable import EtcdTools
 
-/// A member's life, with an independent record of its keys.
+/// A member with random writes, and an independent record of its keys.
 private final class History {
     struct State {
         let time: WallTime
@@ -29,7 +30,7 @@ private final class History {
     private(set) var member: ArchivingMember
     /// The state after each entry; the first is that of entry 1.
     private(set) var states: [State]
-    /// Whether the last damage was a changed bit in a backup.
+    /// Whether the last corruption was a changed bit in a backup.
     private(set) var hasCorruptedFile = false
     private var random: RandomSource
 
@@ -73,7 +74,7 @@ private final class History {
     }
 
     /// Deletes or corrupts files, or adds one of another cluster.
-    func damage(with other: History) async throws {
+    func corrupt(with other: History) async throws {
         let (own, files) = (try await paths(), place.files)
         guard let path = own.randomElement(using: &random) else { return }
         let sameKind = try await other.paths().filter { $0.suffix(3) == path.suffix(3) }
@@ -144,7 +145,7 @@ private final class History {
         // In the last two, a lost segment has entries with the same time as the one before it.
         for seed in Array(UInt64(1)...9) + [44, 119] {
             let history = try await History(seed: seed)
-            for _ in 0..<seed % 3 { try await history.damage(with: foreign) }
+            for _ in 0..<seed % 3 { try await history.corrupt(with: foreign) }
             for succeeded in try await check(history, seed: seed) {
                 outcomes[succeeded, default: 0] += 1
             }

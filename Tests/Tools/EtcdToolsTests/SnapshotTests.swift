@@ -80,12 +80,12 @@ import Testing
         #expect("\(status.version.map { "\($0)" } ?? "")" == "3.7.0")
     }
 
-    @Test("The status of a damaged file names the pages")
-    func damagedStatus() throws {
+    @Test("The status of a corrupted file names the pages")
+    func corruptedStatus() throws {
         try makeBackup(keys: 500)
         let size = try place.bytes(backup).count
         // Page 4 is the first after meta pages, free list and first root.
-        for page in 4..<size / 4096 { try place.damage(backup, at: page * 4096 + 8) }
+        for page in 4..<size / 4096 { try place.corrupt(backup, at: page * 4096 + 8) }
         let error = #expect(throws: ToolError.self) { try SnapshotStatus(of: backup) }
         #expect(error?.message.contains("snapshot file integrity check failed") == true)
         #expect(error?.message.contains("page") == true)
@@ -169,9 +169,9 @@ import Testing
     }
 
     @Test(
-        "A restore from a data directory applies its log, unless other members may get a copy",
+        "A restore from a data directory applies its WAL, unless other members may get a copy",
         arguments: [true, false])
-    func withLog(isAlone: Bool) async throws {
+    func withWAL(isAlone: Bool) async throws {
         let origin = DataDirectory(root: "\(place.root)/crashed", walDirectory: "")
         let opened = try Bootstrap.create(
             origin, in: place.files, localID: ToolDirectory.local.id, clusterID: 1,
@@ -197,8 +197,8 @@ import Testing
         #expect(after == log)
     }
 
-    @Test("A database can be restored beside an unreadable log, with a raised revision")
-    func withDamagedLog() async throws {
+    @Test("A database can be restored beside an unreadable WAL, with a raised revision")
+    func withCorruptedWAL() async throws {
         try place.makeMember(entries: 10, commit: 8)
         let root = "\(place.root)/crashed"
         try place.files.rename(place.data.root, to: root)

@@ -56,7 +56,7 @@ import Testing
         }
     }
 
-    @Test("A log for a newer release prevents a migration that is not forced")
+    @Test("A WAL for a newer release prevents a migration that is not forced")
     func newerLog() throws {
         try migrate(to: .etcd37)
         var content: [UInt8] = []

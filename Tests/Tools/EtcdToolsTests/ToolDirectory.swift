@@ -89,7 +89,7 @@ final class ToolDirectory {
     func bytes(_ path: String) throws -> [UInt8] { try files.contents(of: path) }
 
     /// Changes one byte.
-    func damage(_ path: String, at offset: Int) throws {
+    func corrupt(_ path: String, at offset: Int) throws {
         let file = try files.open(path, .readWrite, permissions: 0o600)
         defer { file.close() }
         let byte = try file.read(at: offset, count: 1)
