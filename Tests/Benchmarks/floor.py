@@ -1,7 +1,7 @@
-"""Measures what no program can avoid for a lone request on this machine. Prints the mean seconds of a
-round trip between two processes, and of the sync that a majority of three members needs on one disk.
+"""Measures the lowest latency that any program can reach for a single request on this machine. Prints the mean seconds
+of a round trip between two processes, and of the fsync that a quorum of three members needs on one disk.
 
-Usage: floor.py DIRECTORY SECONDS. It is a program of its own because a process with gRPC cannot fork."""
+Usage: floor.py DIRECTORY SECONDS. This is a separate program, because a process that uses gRPC cannot fork."""
 
 import multiprocessing
 import os
@@ -10,7 +10,7 @@ import statistics
 import sys
 import time
 
-# About the size of a put of the benchmarks, as a message and as a record of the log.
+# About the size of a put of the benchmarks, as a message and as a WAL record.
 MESSAGE = b"m" * 320
 SYNCS_MAX = 20_000
 forking = multiprocessing.get_context("fork")
@@ -37,10 +37,10 @@ def round_trip(seconds):
 
 
 def append(path, barrier, is_over, durations):
-    """Writes and syncs records in step with the other processes, and notes how long each has taken."""
+    """Writes and fsyncs records in step with the other processes, and records the duration of each write."""
     with open(path, "wb", buffering=0) as file:
-        # The blocks exist already, so that a sync changes no metadata. Larger writes would let the
-        # kernel cache the file in larger units, all of which a sync would write.
+        # The blocks exist already, so that an fsync changes no metadata. Larger writes would let the
+        # kernel cache the file in larger units, all of which an fsync would write.
         for _ in range(SYNCS_MAX * len(MESSAGE) // 4096 + 1):
             file.write(bytes(4096))
         os.fsync(file.fileno())
@@ -55,7 +55,7 @@ def append(path, barrier, is_over, durations):
 
 
 def majority_sync(directory, seconds):
-    """All three members sync at once. A put waits for the leader and for the faster follower."""
+    """All three members fsync at once. A put waits for the leader and for the faster follower."""
     is_over, end = forking.RawValue("b"), time.monotonic() + seconds
     durations = [forking.RawArray("d", SYNCS_MAX) for _ in range(3)]
 

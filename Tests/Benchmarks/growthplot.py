@@ -33,7 +33,7 @@ text { fill: #9198a1 }
 
 
 def quantity(value, unit):
-    """With a prefix and two or three digits, such as `12 µs`, `1.4 GB` or `10k`."""
+    """Formats a value with an SI prefix and two or three digits, such as `12 µs`, `1.4 GB` or `10k`."""
     power = 0 if value == 0 else math.floor(math.log10(value) + 1e-9) // 3 * 3
     power = max(-6, min(12, power))
     scaled = value / 10**power
@@ -56,7 +56,7 @@ class Axis:
         return self.start + part * (self.end - self.start)
 
     def ticks(self):
-        """The powers of ten in this range; with fewer than two, also 2 and 5 times them."""
+        """Returns the powers of ten in this range; with fewer than two, also 2 and 5 times them."""
         powers = range(math.floor(self.low) - 1, math.ceil(self.high) + 1)
         for factors in ((1,), (1, 3), (1, 2, 5)):
             found = [factor * 10.0**power for power in powers for factor in factors
@@ -71,7 +71,7 @@ def text(x, y, words, style="", anchor="start"):
 
 
 def panel(metric, unit, position_unit, results):
-    """One plot, with its upper left corner at 0."""
+    """Returns one plot, with its upper left corner at 0."""
     curves = {name: [(float(x), point[metric]) for x, point in points.items()]
               for name, points in results.items()}
     right, bottom = WIDTH - RIGHT, HEIGHT - BOTTOM
@@ -96,7 +96,7 @@ def panel(metric, unit, position_unit, results):
 
 
 def draw(data):
-    """The text of the SVG."""
+    """Returns the text of the SVG."""
     parts, y = [], MARGIN
     for chart in data["charts"]:
         parts.append(text(MARGIN, y + 18, chart["heading"], "heading"))

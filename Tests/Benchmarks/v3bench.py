@@ -30,7 +30,7 @@ KILLS = 5
 # A hundred clients share ten connections, as gRPC clients do. The connections go to all members.
 HUNDRED = {"connections": 10, "streams": 10}
 SLOW_SYNC_MS = 200
-# The syncs that a request of these rows waits for, beside a round trip to the leader and one to a follower.
+# The fsyncs that a request of these rows waits for. It also needs a round trip to the leader and one to a follower.
 LONE_SYNCS = {"put-1-client": 1, "range-1-client": 0}
 CELL_TITLE = f"{'etcd':>7} {'ours':>7} {'×':>5}"
 
@@ -43,8 +43,8 @@ class SecureClient(v3_client.Client):
 
 
 class Cluster:
-    """Running members, of which the first leads, and the loads on them. Clients are the user that
-    their certificate names. `stack` ends the members. `wrapper` has the words before the program."""
+    """A running cluster whose first member is the leader, and the loads on it. Clients authenticate with their
+    certificates. `stack` stops the members. `wrapper` is a command prefix for each member."""
 
     def __init__(self, stack, binary, row, size=3, wrapper=()):
         place = stack.enter_context(v3load.workspace())
@@ -113,7 +113,7 @@ class Cluster:
             **options))
 
     def thread_seconds(self):
-        """Returns the CPU time of each thread so far, by (member, name, id)."""
+        """Returns the CPU time of each thread so far, by (member, name, ID)."""
         times = {}
         for member in self.members:
             for task in pathlib.Path(f"/proc/{member.pid}/task").iterdir():
@@ -213,7 +213,7 @@ class Row:
     start: Callable[[Cluster], None]
     # A multiple of SECONDS. A long row runs once.
     length: int = 1
-    # So many members, beginning with the leader, have slow syncs.
+    # The number of members with slow fsyncs, beginning with the leader.
     slow_members: int = 0
     flags: tuple = ()
     has_users: bool = True
@@ -281,7 +281,7 @@ def pause_after_kill(cluster):
         return len(leaders) == 1 and [n for n in range(3) if ids[n] in leaders]
     [number] = harness.eventually(find_leader, harness.READY_SECONDS, "a leader that all know")
     leader, client = cluster.members[number], cluster.clients[number - 1]
-    # The kill meets a put at any stage.
+    # The random delay lets the kill interrupt a put at any stage.
     killer = threading.Timer(random.uniform(0.2, 0.3), leader.kill)
     term, longest = client.put(key(0)).header.raft_term, 0
     last = time.monotonic()

@@ -26,7 +26,7 @@ FLAGS = ["--quota-backend-bytes", str(int(2 * GIGABYTES * 1e9))]
 
 @contextlib.contextmanager
 def memory_limit():
-    """Yields the words that run a program in a control group whose limit includes the page cache."""
+    """Yields a command prefix that runs a program in a control group whose limit includes the page cache."""
     if not MEMORY_MIB:
         yield []
         return

@@ -21,7 +21,7 @@ from v3_client import prefix_end
 SERIAL_THREADS = ("consensus", "log", "apply", "syncs")
 # Concurrent short calls on a connection.
 STREAMS = 10
-# Each generator has so many connections with so many watches of one key.
+# The number of connections of each generator, and of watches on each connection. All of them watch one key.
 WATCH_CONNECTIONS, WATCHES = 32, 32
 BOUND_NOTE = """\
 The bound is calculated, not measured: the rate at which the busiest of these threads would fill a core. It leaves out
@@ -118,8 +118,8 @@ def lists(bench):
 
 
 def logins(bench):
-    """Each user logs in once, because ours remembers verified passwords. Adding a user takes bcrypt as long as
-    a login, so the users that the member adds in the time of a run last for another run."""
+    """Each user authenticates once, because our member caches verified passwords. Adding a user costs as much bcrypt
+    time as an authentication, so the users that one run adds are enough for another run."""
     def once_each(method, users, **options):
         return [dict(method=method, requests=users, limit=len(users), connections=bench.connections // 2, **options)]
     # No core computes a hundred hashes a second.

@@ -1,4 +1,4 @@
-"""Measures what one slow or frozen disk does to a cluster of three, beside etcd. The repetitions mostly
+"""Measures what one slow or frozen disk does to a cluster of three, beside etcd. The runs mostly
 wait, so they run side by side. Started by scripts/bench.sh, whose arguments select ROWS."""
 
 import concurrent.futures
@@ -65,7 +65,7 @@ ROWS = {"slow-disk": [slow_disk], "frozen-disk": [frozen_disk("leader"), frozen_
 
 
 def medians(binary, measure):
-    """Runs the repetitions, each on a new cluster. Returns the median of each figure."""
+    """Measures REPEATS times, each time on a new cluster. Returns the median of each figure."""
     with contextlib.ExitStack() as stack:
         clusters = [stack.enter_context(v3load.cluster(binary)) for _ in range(REPEATS)]
         with concurrent.futures.ThreadPoolExecutor(REPEATS) as pool:

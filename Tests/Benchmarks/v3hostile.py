@@ -1,7 +1,6 @@
-"""What honest clients notice of hostile ones: the latency of puts and reads at a modest, fixed rate
-without other clients, then beside each attack, and what the attack costs the member in memory.
-Attackers run only when no other process wants to, as if on machines of their own. Started by
-scripts/bench.sh hostile."""
+"""Measures how hostile clients affect honest ones: the latency of puts and reads at a modest, fixed rate, first alone
+and then during each attack, and the memory that the attack costs the member. Attackers run at idle priority, as if they
+had their own machines. Started by scripts/bench.sh hostile."""
 
 import os
 import random
@@ -20,13 +19,13 @@ import v3_wire
 from v3_wire import CONTINUATION, END_HEADERS, HEADERS, PREFACE, RESET, frame, grpc_headers, settings
 
 IDLE = int(os.environ.get("BENCH_IDLE", "10000"))
-# Five connections each for puts and reads, and so many requests a second of each kind.
+# The connections and the requests per second, for puts and for reads each.
 CONNECTIONS, RATE = 5, 250
 OPENERS = 4
 
 
 def attack_idle(address, greeting=b""):
-    """Connections that say nothing, or no more than their greeting."""
+    """Opens connections that send nothing, or only `greeting`."""
     sockets = []
     while len(sockets) < IDLE:
         sockets.append(connect(address, greeting))
@@ -40,7 +39,7 @@ def attack_idle_http2(address):
 
 
 def attack_slowloris(address):
-    """Two thousand requests whose heads never end; a new one for each that is closed."""
+    """Sends two thousand requests whose headers never end, and replaces each connection that the member closes."""
     head = b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n"
     sockets = [connect(address, head) for _ in range(2000)]
     ready()
@@ -55,7 +54,7 @@ def attack_slowloris(address):
 
 
 def attack_rapid_reset(address):
-    """Calls that are taken back at once, as fast as one can."""
+    """Opens streams and resets them at once, as fast as possible."""
     def calls(wire, first):
         block = wire.encoder.encode(grpc_headers("/etcdserverpb.KV/Range"), huffman=False)
         return b"".join(
@@ -76,7 +75,7 @@ def attack_header_bomb(address):
 
 
 def attack_continuations(address):
-    """A head that never ends."""
+    """Sends a header block that never ends."""
     def part(_, first):
         if first == 1:
             return frame(HEADERS, 0, 1, b"\x82")
@@ -93,7 +92,7 @@ def varint(number):
 
 
 def again_and_again(address, make):
-    """`make(connection, next stream)` is sent until the member closes, then all over."""
+    """Sends `make(connection, next stream ID)` until the member closes the connection, and then reconnects."""
     def run():
         while True:
             try:

@@ -41,7 +41,7 @@ def backup_and_restore(member):
 
 
 def join(member):
-    """Until a learner has all keys; the memory is the learner's."""
+    """Measures the time until a new learner has all keys, and the memory of that learner."""
     learner = harness.Member("learner", member.binary, f"{member.directory}-learner",
                              flags=v3load.FLAGS)
     learner.initial_cluster += f",{member.initial_cluster}"

@@ -166,13 +166,13 @@ def call(member, method, timeout=LONG_SECONDS, **fields):
 
 
 def serves(member):
-    """Whether a linearizable read succeeds."""
+    """Returns whether a linearizable read succeeds."""
     with Client(member.client) as client:
         return client.call("Range", {"key": "key/", "limit": 1}, timeout=0.5).ok
 
 
 def start(member):
-    """Seconds from the start of the process to the first linearizable read."""
+    """Returns the seconds from the start of the process to the first linearizable read."""
     begin = time.monotonic()
     member.start()
     while not serves(member):
@@ -182,7 +182,7 @@ def start(member):
 
 
 def save(member, path=None):
-    """Seconds for a snapshot by etcd's etcdctl. Without a path, into a temporary file in memory."""
+    """Returns the seconds for a snapshot by etcd's etcdctl. Without a path, into a temporary file in memory."""
     with tempfile.TemporaryDirectory(dir=MEMORY) as target:
         begin = time.monotonic()
         subprocess.run([v3_reference.ETCDCTL35, "--endpoints", member.client, "snapshot", "save",

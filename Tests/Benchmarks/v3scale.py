@@ -20,11 +20,11 @@ KEYS = [int(n) for n in os.environ.get(
     "BENCH_KEY_COUNTS", "10000 100000 1000000 10000000").split()]
 VALUES = [int(n) for n in os.environ.get(
     "BENCH_VALUE_BYTES", "100 1000 10000 100000 1000000").split()]
-# With the other dimension fixed: the bytes of a value, and those of all values.
+# The size of a value while the number of keys varies, and the total size of all values while their size varies.
 VALUE, DATA = 256, 100_000_000
-# The requests that are sent in turn: so many, or fewer with this size.
+# The limits for the number and the total size of the requests that are sent in turn.
 REQUESTS, REQUEST_BYTES = 4096, 32 << 20
-# Requests under way on each of the connections: so many, or fewer with this size on all.
+# The connections, the most concurrent requests on each, and the limit for the total size of these requests.
 CONNECTIONS, STREAMS, STREAM_BYTES = 10, 10, 8 << 20
 # What a key needs besides its value while it is measured, at most: memory, and space on the disk.
 MEMORY_OF_KEY, DISK_OF_KEY = 1000, 400
@@ -36,7 +36,7 @@ METRICS = {
 
 
 def fits(keys, value):
-    """Whether the machine has the memory and the space."""
+    """Returns whether the machine has the memory and the space."""
     with open("/proc/meminfo") as info:
         memory = int(re.search(r"MemAvailable: +(\d+)", info.read())[1]) << 10
     return (keys * (value + MEMORY_OF_KEY) < memory
@@ -44,7 +44,7 @@ def fits(keys, value):
 
 
 def operations(keys, value):
-    """Requests for keys from the whole database, and watches."""
+    """Returns requests for keys from the whole database, and watches."""
     count = max(1, min(REQUESTS, REQUEST_BYTES // value))
     names = [v3load.key(random.randrange(keys)) for _ in range(count)]
     text = "v" * value
@@ -62,12 +62,12 @@ def operations(keys, value):
 
 
 def measure(binary, keys, value):
-    """{metric: value in seconds or bytes}"""
+    """Returns the value of each metric, in seconds or bytes."""
     with v3load.single(binary) as member:
         rate = v3load.fill(member, keys, value)
         member.terminate(v3load.LONG_SECONDS)
         result = {"Start": v3load.start(member)}
-        # The rest of the start, such as the collection of garbage.
+        # Waits for the rest of the startup, such as garbage collection.
         time.sleep(2)
         # Without pages of the file, which the kernel can drop.
         result["Memory"] = member.memory_kib("RssAnon") << 10
@@ -82,7 +82,7 @@ def measure(binary, keys, value):
 
 
 def sweep(points):
-    """{program: {position: result}}; a point that does not fit the machine is omitted."""
+    """Returns {program: {position: result}}, without the points that do not fit this machine."""
     results = {"etcd": {}, "ours": {}}
     for position, (keys, value) in points.items():
         if not fits(keys, value):

@@ -24,10 +24,10 @@ RHYTHMS = 0.3, 0.9
 # Services die in this first part of the run, so that their leases have time to expire.
 DYING_SECONDS = SECONDS * 2 / 3
 FAULT_SECONDS, DOWN_SECONDS, FROZEN_SECONDS = 10, 2, 5
-# The pause of etcd's Go client before it repeats a renewal or opens another stream.
+# The pause of etcd's Go client before it retries a keep-alive or opens another stream.
 RETRY_SECONDS = 0.5
 POLL_SECONDS = 0.25
-# Each service has a stream of its own. They share so many connections to each member.
+# Each service has its own stream. The streams share this number of connections to each member.
 CONNECTIONS = 20
 
 
@@ -56,10 +56,10 @@ class Service:
     """A key with a lease. Times are those of `time.monotonic`."""
 
     lease: int
-    # When it sends the next renewal.
+    # When the service sends its next keep-alive.
     due: float
     dies: float
-    # The time from an acknowledgement to the next renewal.
+    # The time from an acknowledgement to the next keep-alive.
     interval: float
     # The last acknowledgement of the lease.
     renewed: float = 0
@@ -76,14 +76,14 @@ class Service:
         assert await connection.call("Put", key=self.key, lease=self.lease), "a put failed"
 
     async def renewals(self):
-        """Yields a request whenever a renewal is due, even if the last one has no response yet."""
+        """Yields a request whenever a keep-alive is due, even if the last one has no response yet."""
         while True:
             if time.monotonic() >= self.due:
                 yield {"ID": self.lease}
             await asyncio.sleep(max(RETRY_SECONDS, self.due - time.monotonic()))
 
     async def renew(self, connections):
-        """Renews as etcd's Go client does, which stays with a silent member until the stream ends."""
+        """Sends keep-alives like etcd's Go client, which stays with an unresponsive member until the stream ends."""
         for connection in itertools.cycle(connections):
             stream = connection.keep_alive(self.renewals())
             try:

@@ -1,5 +1,5 @@
 """Measures what large things cost, ours beside etcd: the file for a put by the size of its value, a
-list of 160 MB in two pages, and a million watches. Each repetition has new members, which take turns.
+list of 160 MB in two pages, and a million watches. Each run has new members, which take turns.
 Started by scripts/bench.sh sizes."""
 
 import statistics

@@ -233,7 +233,7 @@ def measure_costs(steps):
     steps.configure(scrub="1ms", compare="0")
     steps.await_preload()
     scrub = steps.run("quiet, only the scrub", quiet(15 * SECONDS))
-    # The first comparison begins five seconds after a start.
+    # The first comparison begins five seconds after startup.
     steps.configure(scrub="0", compare="1h")
     compared = steps.run("only a comparison", steps.compare_once)
     for name, rise, gigabytes, seconds in [

@@ -15,9 +15,9 @@ import harness
 import skips
 
 REPEATED_TIMEOUT_SECONDS = 60
-# One test in so many runs with harness.MANY_THREADS.
+# One in this many tests runs with harness.MANY_THREADS.
 MANY_THREADS_SHARE = 4
-# Of the tests that are not long, one in so many runs `diagnose` on the clusters that have recovered.
+# Of the tests that are not long, one in this many runs `diagnose` on the clusters that have recovered.
 DIAGNOSED_SHARE = 5
 
 
@@ -71,7 +71,7 @@ def pytest_collection():
 
 @pytest.hookimpl(wrapper=True)
 def pytest_pycollect_makeitem():
-    """Marks the long cases of a test with `long_except`. A wrong id would make all of them long."""
+    """Marks the long cases of a test with `long_except`. A wrong ID would make all of them long."""
     cases = yield
     if cases and isinstance(cases, list) and (marker := cases[0].get_closest_marker("long_except")):
         ids = [case.callspec.id for case in cases]
@@ -87,7 +87,7 @@ def pytest_pycollect_makeitem():
 def pytest_collection_modifyitems(config, items):
     if not markers_decide_on_long_tests(config):
         deselect_long_tests(config, items)
-    # The longest first: at the end no process should be left alone with them.
+    # The longest tests run first, so that no worker is left alone with them at the end.
     items.sort(key=lambda item: (item.path.name != "test_runbooks.py",
                                  item.path.parent.name not in ("clients", "consistency", "packages")))
     for item in items:
@@ -96,7 +96,7 @@ def pytest_collection_modifyitems(config, items):
 
 
 def shared_by(item):
-    """The module and its fixtures that this test shares with others; empty if it shares none."""
+    """Returns the module and its fixtures that this test shares with others; empty if it shares none."""
     parameters = getattr(item, "callspec", None)
     names = [f"{name}={parameters.params[name]}" if parameters and name in parameters.params else name
              for name, definitions in sorted(item._fixtureinfo.name2fixturedefs.items())
@@ -167,7 +167,7 @@ def pytest_runtest_makereport(item, call):
 
 @pytest.fixture
 def start():
-    """start(name=..., binary=..., flags=...) gives one serving member that is closed afterwards."""
+    """Yields a function (name=, binary=, flags=) that returns a serving member, which is closed after the test."""
     members = []
 
     def begin(**arguments):
@@ -181,7 +181,7 @@ def start():
 
 @pytest.fixture
 def closing():
-    """closing(thing) closes it after the test, whatever happened."""
+    """Yields a function that registers an object to be closed after the test, even if the test fails."""
     things = []
 
     def keep(thing):
@@ -199,7 +199,7 @@ def closing():
 
 @pytest.fixture(scope="session")
 def reference():
-    """The path of the reference etcd; tests that compare are skipped without one."""
+    """Returns the path of the reference etcd; tests that compare are skipped without one."""
     if not os.access(harness.REFERENCE, os.X_OK):
         pytest.skip("needs etcd 3.4 (Debian 12's etcd-server and etcd-client)")
     return harness.REFERENCE

@@ -6,7 +6,7 @@ final class Stream {
     /// When the requests that await a response were made, oldest first.
     var requestTimes: ArraySlice<Int> = []
     fileprivate(set) var isOpen = true
-    /// What the server's windows have not accepted yet.
+    /// The bytes that the server's flow-control windows have not accepted yet.
     fileprivate var unsent: ArraySlice<UInt8> = []
     /// The send window, relative to the initial one.
     fileprivate var credit = 0

@@ -11,7 +11,7 @@ final class FleetClient {
     /// The values of gRPC's connection backoff.
     private static let connectTimeout = 20 * Load.second
     private static let backoff = (multiplier: 1.6, jitter: 0.8...1.2, secondsMax: 120.0)
-    /// After this time, etcd's Go client repeats an unanswered keep-alive, or reopens its stream.
+    /// After this time, etcd's Go client retries an unanswered keep-alive, or reopens its stream.
     private static let retryInterval = Load.second / 2
     /// One address has too few ports for all clients.
     private static let sourceAddresses = 64

@@ -11,10 +11,11 @@ final class Load {
     /// A transaction of `fill` has this size and number of keys at most.
     private static let txnBytes = 1 << 16
     private static let txnKeys = 100
-    /// What etcd's Go client sends at once when it has a thousand leases with a TTL of 30 s.
+    /// The keep-alives that etcd's Go client sends at once for a thousand leases with a TTL of 30
+    /// s.
     private static let keepAlivesOfBatch = 50
 
-    /// Those of the successful operations, in microseconds.
+    /// The latencies of the successful operations, in microseconds.
     private(set) var latencies: [UInt32] = []
     private(set) var errors = 0
     private(set) var start = now()
@@ -44,7 +45,7 @@ final class Load {
         }
     }
 
-    /// Puts random ones of the keys that `fill` stores.
+    /// Overwrites keys that `fill` has stored, chosen at random.
     func writer() throws {
         let (keys, value) = (try options.count("keys"), try value())
         try drive("/etcdserverpb.KV/Put", streams: options.count("streams")) { _ in
@@ -74,7 +75,7 @@ final class Load {
     }
 
     /// Grants leases, and renews each three times in its TTL, however slowly the server responds.
-    /// The renewals begin with the first grant, and are measured after the last.
+    /// The keep-alives begin with the first grant, and are measured after the last.
     func leases() throws {
         let (count, ttl) = (try options.count("keys"), try options.count("ttl"))
         let granter = try connect(to: ports[0], "/etcdserverpb.Lease/LeaseGrant", .call)

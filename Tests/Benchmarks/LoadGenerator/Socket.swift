@@ -3,7 +3,7 @@
 import COpenSSL
 import Glibc
 
-/// What all sockets of the process share.
+/// The settings that all sockets of the process share.
 final class SocketSettings {
     let bufferSize: Int
     /// The context of OpenSSL; `nil` unless the options name a certificate.

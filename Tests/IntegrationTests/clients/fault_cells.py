@@ -132,7 +132,7 @@ def put(cell):
 
 
 def txn(cell):
-    """As put. Both branches write, so that a repetition shows."""
+    """Checks the same as `put`. Both branches write, so that a transaction that is applied twice is detected."""
     def start(number):
         key = f"{cell.name}/{number}"
         return cell.start("txn", data=f'version("{key}") = "0"\n\nput {key} a\n\nput {key} b\n\n')
@@ -221,7 +221,7 @@ def make_mirror(cell):
 def keep_alive(cell):
     """Keeps its lease."""
     lease = cell.observer.call("LeaseGrant", TTL=TTL).ID
-    # Renewing a lease with keys takes a permission.
+    # A keep-alive for a lease with keys needs a permission for these keys.
     cell.observer.call("Put", key=cell.name, lease=lease)
     command = cell.start("lease", "keep-alive", f"{lease:x}")
     cell.until(command.lines, "the first renewal", command)

@@ -9,7 +9,7 @@ from harness import eventually
 
 
 class Row(contextlib.ExitStack):
-    """Everything that a row starts is closed with it."""
+    """A cluster with a fault. Closing the row closes everything that it has started."""
 
     size = 1
     flags = ()
@@ -47,7 +47,7 @@ class Row(contextlib.ExitStack):
         """Injects the fault."""
 
     def recover(self):
-        """Does what follows at once, after commands have been started during the fault."""
+        """Runs the step that directly follows the fault, once the cells have started their commands."""
 
     def end(self):
         """Removes the fault."""
@@ -169,7 +169,7 @@ class StreamLimit(Row):
 
 
 class BehindNginx(Row):
-    """nginx limits streams, resets silent ones, retires connections, and is restarted at the end."""
+    """nginx limits streams, resets idle ones, retires connections, and is restarted at the end."""
 
     crowd = 150
 

@@ -96,7 +96,7 @@ def test_watch_outlasts_a_long_restart(start, closing):
                                    pytest.param("strict nginx", marks=needs_nginx)])
 @pytest.mark.long_except("member")
 def test_more_streams_than_the_limit(start, closing, limit):
-    """150 watches of distinct keys and 150 renewals, each on a stream of its own, delay no put."""
+    """150 watches of distinct keys and 150 keep-alives, each on a stream of its own, delay no put."""
     member = start(flags=["--max-concurrent-streams=100"] if limit == "member" else [])
     behind = member if limit == "member" else closing(Nginx(member, limit != "nginx")).start()
     proxy = closing(Proxy(OURS, [behind.client])).start()
@@ -144,7 +144,7 @@ class Breaker(socketserver.ThreadingTCPServer):
 
 
 @pytest.mark.parametrize("route", ["direct", "proxy"])
-def test_write_with_a_lost_response_is_not_repeated(start, closing, route):
+def test_write_with_a_lost_response_is_not_retried(start, closing, route):
     """The member applies a put and a txn, but the connection breaks before their responses arrive."""
     member = start()
     observer = closing(Observer(member))
@@ -162,7 +162,7 @@ def test_write_with_a_lost_response_is_not_repeated(start, closing, route):
 
 def test_certificate_while_users_are_added(tmp_path, closing):
     """Each new user raises the auth revision, and the member rejects the writes that are in flight
-    with "revision of auth store is old". They have not been applied, so etcdctl repeats them."""
+    with "revision of auth store is old". They have not been applied, so etcdctl retries them."""
     authority = Authority(tmp_path, "ca")
     server = authority.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
     user = authority.leaf("app")
@@ -192,9 +192,9 @@ def test_certificate_while_users_are_added(tmp_path, closing):
     assert [kv.version for kv in observer.keys("key/")] == [1] * 40
 
 
-def test_renewals_through_the_proxy_of_etcd(start, closing, reference):
-    """It cancels a renewal whose request stream has ended. On a busy machine it may count a request
-    only after its response, and then responds with its next renewal, after a third of the TTL."""
+def test_keep_alives_through_the_proxy_of_etcd(start, closing, reference):
+    """etcd's proxy cancels a keep-alive whose request stream has ended. On a busy machine, it may count a request only
+    after the response. It then responds after its own next keep-alive, a third of the TTL later."""
     member = start()
     proxy = closing(Proxy(REFERENCE, [member.client])).start()
     lease = closing(Client(member.client)).grant(30).ID
@@ -203,8 +203,8 @@ def test_renewals_through_the_proxy_of_etcd(start, closing, reference):
         assert command.wait() == 0, command
 
 
-def test_renewal_does_not_wait_for_a_stopped_leader(closing):
-    """The follower forwards it to the new leader. It used to fail when its time was over."""
+def test_keep_alive_does_not_wait_for_a_stopped_leader(closing):
+    """The follower forwards the keep-alive to the new leader, instead of letting it time out."""
     cluster = closing(cluster_of(3)).start()
     client = closing(Client(cluster.followers()[0].client))
     lease = client.grant(600).ID

@@ -1,4 +1,4 @@
-"""`etcdctl lock --kill-after`: the time that the command of a lost lock has to end itself."""
+"""Tests `etcdctl lock --kill-after`, which gives the command time to exit after its lock is lost."""
 
 import subprocess
 
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="about our ref
 
 
 def test_command_has_time_to_clean_up(start, closing, tmp_path):
-    """Its work after SIGTERM takes longer than the second that it has by default."""
+    """The command's cleanup after SIGTERM takes longer than the default of one second."""
     member = start()
     script = "trap 'sleep 1.5; touch cleaned; exit' TERM; touch started; while :; do sleep 0.1; done"
     lock = closing(subprocess.Popen(

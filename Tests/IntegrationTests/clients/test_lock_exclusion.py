@@ -136,7 +136,7 @@ class Contest:
             self.linger()
 
     def faults(self):
-        """Yields the two that every run must have, then all of them in random orders."""
+        """Yields the two faults that every run must have, and then all faults in random order, without end."""
         certain = [self.cut_off_holder, self.expire_tokens]
         yield from certain
         every = [*certain, self.interrupt_holder, self.restart, self.kill, self.kill_all, self.stop,

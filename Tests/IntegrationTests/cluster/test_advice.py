@@ -1,5 +1,5 @@
-"""The advice for damaged and missing files, followed literally: it names the step that loses least, and
-what it loses (Documentation/StorageEngine.md)."""
+"""Follows the advice for corrupted and missing files literally. The advice must name the step that loses the least
+data, and must say what is lost (Documentation/StorageEngine.md)."""
 
 import json
 import os
@@ -38,7 +38,7 @@ def fill_both(member):
 
 
 def counts(member):
-    """The numbers of v2 and v3 keys, and the revision."""
+    """Returns the numbers of v2 and v3 keys, and the revision."""
     nodes = member.get("/two", "?quorum=true").json().get("node", {}).get("nodes", [])
     with Client(member.client) as client:
         found = client.prefix("key")
@@ -50,16 +50,16 @@ def database(member):
 
 
 def kill_after_commit(member, text=f"value-{V3_KEYS - 1}-"):
-    """kill -9 when the database has all v3 keys, and none of the v2 keys since the last snapshot."""
+    """Kills the member when its database has all v3 keys, but none of the v2 keys since the last snapshot."""
     harness.eventually(lambda: text.encode() in database(member).read_bytes(), 30, "a commit")
     with Client(member.client) as client:
-        # It ends after the commit that has written the text.
+        # The defragmentation returns only after the commit that has written the text.
         assert client.call("Defragment").ok
     member.kill()
 
 
 def damage_log(folder, text, truncates=False):
-    """Changes the record with this text, or removes the log from there on."""
+    """Corrupts the record that contains this text, or truncates the WAL there."""
     (segment,) = pathlib.Path(folder).glob("*.wal")
     with open(segment, "r+b") as file:
         offset = file.read(1 << 20).index(text.encode())
@@ -85,12 +85,12 @@ def follow(advice, member, tmp_path, backup=""):
 
 
 def checked(member):
-    """The report of `check` on the data directory."""
+    """Returns the report of `check` on the data directory."""
     return json.loads(harness.run([harness.OURS, "check", "-w", "json", "--data-dir", member.data_dir]).stdout)
 
 
 def tools_agree(member, advice, *flags, name="damaged-files", field="evidence"):
-    """`check`, `recover` and `diagnose` name the step that the start has named."""
+    """Asserts that `check`, `recover` and `diagnose` recommend the same step as the startup error."""
     words = ["--data-dir", member.data_dir, *flags]
     step = json.loads(harness.run([harness.OURS, "check", "-w", "json", *words]).stdout)["next"]
     assert advice.endswith(step)
@@ -109,7 +109,7 @@ def tools_agree(member, advice, *flags, name="damaged-files", field="evidence"):
     ("second-3-", False, [], V2_KEYS - 1),
 ], ids=["near the end", "with snapshots", "3.5", "truncated", "in a v2 write"])
 @pytest.mark.long_except("truncated", "with snapshots")
-def test_damaged_log(start, tmp_path, text, truncates, flags, v2_keys):
+def test_corrupted_wal(start, tmp_path, text, truncates, flags, v2_keys):
     member = start(flags=flags)
     fill_both(member)
     kill_after_commit(member)
@@ -121,8 +121,8 @@ def test_damaged_log(start, tmp_path, text, truncates, flags, v2_keys):
     assert_recovered([member], keys(V3_KEYS))
 
 
-def test_damaged_log_ahead_of_the_database(start, tmp_path):
-    """The writes from the damaged one on are lost, so their revisions are not used again."""
+def test_corrupted_wal_ahead_of_the_database(start, tmp_path):
+    """The corrupted write and all later ones are lost, so their revisions must not be used again."""
     log = tmp_path / "the log"
     member = start(flags=["--wal-dir", str(log)])
     kill_after_commit(member, member.client)
@@ -151,7 +151,7 @@ def restore_anew(member, tmp_path, *flags):
 
 
 def misplaced(member):
-    """The advice of a start and of the tools, which report no corruption and move no WAL."""
+    """Returns the advice for a misplaced WAL. Neither the member nor the tools may report corruption or move it."""
     def segments():
         return sorted(pathlib.Path(member.directory).rglob("*.wal"))
     before = segments()
@@ -197,7 +197,7 @@ def test_restore_with_a_wal_dir_that_the_member_lacks(start, tmp_path):
 @pytest.mark.parametrize("place", [shutil.copytree, os.symlink], ids=["copy", "link"])
 @pytest.mark.long_except("copy")
 def test_restored_wal_in_both_places(place, start, tmp_path):
-    """That is no mistake. Once the copy in member/wal is outdated, no advice may bring it back."""
+    """A WAL in both places is no mistake. Once the copy in member/wal is outdated, no advice may bring it back."""
     member = start()
     restore_anew(member, tmp_path)
     wal = tmp_path / "wal"
@@ -211,8 +211,8 @@ def test_restored_wal_in_both_places(place, start, tmp_path):
     assert_recovered([member.start()], keys(5), only="key")
 
 
-def test_intact_log_beside_a_current_database(start, closing):
-    """Its v2 keys are in the log alone. Nothing is lost, so the revision stays."""
+def test_intact_wal_beside_a_current_database(start, closing):
+    """The v2 keys are only in the WAL. The restore loses nothing, so it does not raise the revision."""
     member = start()
     fill_both(member)
     kill_after_commit(member)
@@ -224,7 +224,7 @@ def test_intact_log_beside_a_current_database(start, closing):
     assert_recovered([new], keys(V3_KEYS))
 
 
-def test_lost_log(start, tmp_path):
+def test_lost_wal(start, tmp_path):
     member = start()
     fill_both(member)
     member.terminate()
@@ -265,8 +265,8 @@ def overwrite_v2_key(member):
     (overwrite_v2_key, ["--snapshot-count", "12"]),
 ], ids=["head", "leaves", "with snapshots", "missing", "v2 keys"])
 @pytest.mark.long_except("leaves", "missing")
-def test_damaged_database(start, tmp_path, damage, flags):
-    """The log is complete, so nothing is lost, also after another crash."""
+def test_corrupted_database(start, tmp_path, damage, flags):
+    """The WAL is complete, so nothing is lost, even after another crash."""
     member = start(flags=[*flags, "--auto-repair=false"])
     fill_both(member)
     expected = counts(member)
@@ -284,8 +284,8 @@ def test_damaged_database(start, tmp_path, damage, flags):
     assert_recovered([member], keys(V3_KEYS))
 
 
-def test_damaged_database_of_a_restored_cluster(start, tmp_path):
-    """Its log lacks the restored keys, but completes a later backup."""
+def test_corrupted_database_of_a_restored_cluster(start, tmp_path):
+    """The WAL lacks the restored keys, but together with a later backup it has all writes."""
     def save(name):
         harness.run([harness.OURS, "snapshot", "save", str(tmp_path / name), "--endpoints", member.client],
                     check=True)
@@ -310,13 +310,14 @@ def test_damaged_database_of_a_restored_cluster(start, tmp_path):
     overwrite_head(member)
     advice = refusal(member)
     tools_agree(member, advice)
-    # Nothing proves that the backup is of this history, so the revision must not be used again.
+    # Nothing proves that the backup is of this lineage, so the revision must not be used again.
     assert counts(follow(advice, member, tmp_path, backup)) == (*expected[:2], 2 * BILLION + expected[2])
     assert_recovered([member], keys(V3_KEYS + 10))
 
 
 def test_members_of_a_cluster(closing, tmp_path):
-    """A database is rebuilt without a replacement. A log needs one, or the loss of all others."""
+    """A member can rebuild a corrupted database. With a corrupted WAL it must be replaced, unless all
+    other members are lost, too."""
     cluster = closing(harness.Cluster(3, flags=["--auto-repair=false"])).start()
     member = cluster.followers()[0]
     fill_both(member)

@@ -64,7 +64,7 @@ def test_no_space_ends_after_the_removal_of_its_member(closing):
     expect_end_of_alarm(cluster.members[1:])
 
 
-def test_majority_names_a_damaged_leader(closing):
+def test_majority_names_a_corrupted_leader(closing):
     cluster = closing(harness.Cluster(3, flags=["--compare-interval=0"])).start()
     damaged, *healthy = cluster.members
     with Client(damaged.client) as client:
@@ -77,7 +77,7 @@ def test_majority_names_a_damaged_leader(closing):
     database.write_bytes(content)
     damaged.start(extra=["--corrupt-check-time=1s"]).wait_ready()
 
-    # The check at a start spares a member that agrees with the majority.
+    # The check at startup spares a member that agrees with the majority.
     healthy[0].terminate()
     healthy[0].start(extra=["--feature-gates=InitialCorruptCheck=true"])
     harness.eventually(lambda: "other members differ from the majority" in healthy[0].current_log(), 30,

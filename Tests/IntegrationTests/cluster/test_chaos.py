@@ -1,5 +1,6 @@
-"""Members are killed with SIGKILL under load: no acknowledged write is lost, no quorum read is
-stale, and the others write again. Rounds: ETCD_SWIFT_CHAOS_ROUNDS (4; 50 by hand)."""
+"""Kills members with SIGKILL under load. No acknowledged write may be lost, no quorum read may be stale, and the
+surviving members must accept writes again. ETCD_SWIFT_CHAOS_ROUNDS sets the number of rounds. The default is 4 here,
+and 50 for chaos.py as a script."""
 
 import chaos
 import harness

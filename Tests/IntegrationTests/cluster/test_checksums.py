@@ -1,4 +1,4 @@
-"""No damaged byte leaves a member, the scrub finds damage, and files of etcd raise no alarm."""
+"""A member never sends corrupted data, the scrub finds corruption, and files that etcd wrote raise no false alarm."""
 
 import hashlib
 import pathlib
@@ -27,7 +27,7 @@ def fill(member, prefix="filler"):
 
 
 def with_account(member):
-    """The account is in the file, in a page that no later commit reads."""
+    """Stores the key `account` in a database page that no later commit reads."""
     fill(member)
     with Client(member.client) as client:
         client.put("account", "balance=1000")
@@ -137,7 +137,7 @@ def test_lost_snapshot_file_is_saved_again(start):
     assert_recovered([member], {})
 
 
-def test_damaged_backup_with_a_right_digest(start, closing, tmp_path):
+def test_corrupted_backup_with_a_valid_digest(start, closing, tmp_path):
     member = with_account(start())
     member.terminate()
     url = f"file://{tmp_path}/backups"
@@ -158,7 +158,7 @@ def test_damaged_backup_with_a_right_digest(start, closing, tmp_path):
     assert_recovered([new.start()], {"account": "balance=9000"})
 
 
-def test_etcd_runs_on_the_directory_and_back(start, reference):
+def test_migration_and_rollback_raise_no_false_alarm(start, reference):
     member = with_account(start(binary=reference))
     release = ".".join(member.request("GET", "/version").json()["etcdserver"].split(".")[:2])
     ours = [*SCRUB, "--emulated-version", release]
@@ -178,6 +178,6 @@ def test_etcd_runs_on_the_directory_and_back(start, reference):
         if binary == harness.OURS:
             await_scrub(member)
     member.terminate()
-    # The page that etcd has written is covered now.
+    # The page that etcd has written now has a checksum.
     damage(database(member))
     assert member.start(["--auto-repair=false"]).wait_exit() == 1 and "wrong checksum" in member.current_log()

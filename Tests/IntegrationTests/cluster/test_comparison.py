@@ -1,6 +1,6 @@
-"""Members do not differ in silence, and healthy ones are never taken for damaged.
+"""Members report a data inconsistency, and never report a healthy member as corrupted.
 
-ETCD_SWIFT_FALSE_ALARM_SECONDS sets the least duration of each test for false alarms."""
+ETCD_SWIFT_FALSE_ALARM_SECONDS sets the minimum duration of each test for false alarms."""
 
 import concurrent.futures
 import contextlib
@@ -30,7 +30,7 @@ OFTEN = ["--compare-interval=200ms"]
 
 
 def call(member, method, **fields):
-    """The first successful response, since the leader may change at any time."""
+    """Retries the call until it succeeds, because the leader may change at any time."""
     with Client(member.client) as client:
         return harness.eventually(
             lambda: (answer := client.call(method, **fields)).ok and answer, 60, method)
@@ -42,7 +42,7 @@ def test_restored_member_waits_until_its_old_cluster_is_restored(closing, tmp_pa
     call(first, "Put", key="account", value="1000")
     releases.save(first, tmp_path / "backup")
     call(first, "Put", key="account", value="2000")
-    # Only a new leader would send its log from the beginning.
+    # Only a new leader would send its Raft log from the beginning.
     for member in others:
         member.terminate()
     restore(first, tmp_path / "backup")
@@ -58,7 +58,7 @@ def test_restored_member_waits_until_its_old_cluster_is_restored(closing, tmp_pa
     for member in others:
         member.kill()
     agreed = first.current_log().count(AGREES)
-    # The last one finds a cluster that serves already.
+    # The last member joins a cluster that already serves clients.
     for member in others:
         restore(member, tmp_path / "backup")
         member.start().wait_ready()
@@ -144,7 +144,7 @@ def test_no_false_alarm(closing, etcd):
         compared(member)
 
     logs = set()
-    # Two members of etcd are the majority.
+    # In the comparison of keys, the two etcd members are the majority.
     run_as(OURS, steady)
     identity = steady.id()
     end = time.monotonic() + SECONDS

@@ -1,4 +1,4 @@
-"""A copy of a member's directory or settings, started elsewhere, changes nothing in the cluster."""
+"""A copy of a member's data directory or settings, started elsewhere, changes nothing in the cluster."""
 
 import shutil
 
@@ -23,7 +23,7 @@ def three():
 
 @pytest.fixture
 def copy_of(closing):
-    """copy_of(member, name, *flags) gives a member with other ports that is not started."""
+    """Returns a function that copies a member's data directory to a new, stopped member with other ports."""
     def make(member, name, *flags):
         copy = closing(harness.Member(name, flags=flags))
         if member.alive():
@@ -53,7 +53,7 @@ def test_while_the_original_runs(three, copy_of, closing):
     rejected(copy_of(leader, leader.name))
     # A cloned machine, which has the same settings.
     rejected(copy_of(follower, follower.name, "--initial-advertise-peer-urls", follower.peer))
-    # The settings alone; the corrected ones must find no log.
+    # Only the settings are copied. The member must create no WAL, which a startup with corrected settings would find.
     empty = closing(harness.Member(follower.name))
     empty.initial_cluster, empty.state = follower.initial_cluster, "existing"
     rejected(empty)
@@ -87,7 +87,7 @@ def test_forced_copy(three, copy_of):
 
 
 def test_while_the_original_is_down(three, copy_of):
-    """The process waits. It ends if the original returns, and continues if the member has moved."""
+    """The copy waits. It exits if the original returns, and continues after a `member update` to its own URL."""
     leader, original = three.leader(), three.followers()[0]
     number, before = original.id(), leader.members()
     original.kill()
@@ -105,7 +105,7 @@ def test_while_the_original_is_down(three, copy_of):
     assert leader.request("PUT", f"/v2/members/{number}",
                           json_body={"peerURLs": [moved.peer]}).status == 204
     assert_recovered([*three.alive(), moved], three.keys)
-    # The old machine returns, with a log that does not know of the move.
+    # The old machine returns, with a WAL that does not know of the move.
     assert original.start().wait_exit() == 1 and f"running at {moved.peer}" in original.current_log()
 
 
@@ -126,7 +126,7 @@ def test_original_behind_a_firewall(three, copy_of):
 
 @pytest.mark.parametrize("keeps", ["name", "peer URL"])
 def test_new_addresses(three, copy_of, keeps):
-    """Nothing leads to the member, and its client URL is new. It starts as etcd does."""
+    """The member is unreachable at its listed peer URL, and its client URL is new. It starts anyway, as etcd does."""
     original = three.followers()[0]
     original.kill()
     moved = (copy_of(original, original.name) if keeps == "name" else
@@ -138,7 +138,7 @@ def test_new_addresses(three, copy_of, keeps):
 @pytest.mark.parametrize("place", ["the same", "another"])
 @pytest.mark.long_except("the same")
 def test_removed_and_added_again(three, copy_of, place):
-    """The peer URL belongs to a new member, and the process has the directory of the old one."""
+    """The peer URL belongs to a new member, and the process has the data directory of the old one."""
     leader, old = three.leader(), three.followers()[0]
     assert old.terminate() == 0
     assert three.remove(old, through=leader).status == 204
@@ -168,7 +168,8 @@ def test_behind_nat(three, count):
 
 
 def test_only_voter_moves(closing, copy_of):
-    """No other member could serve `member update`. A copy still gives way to its original."""
+    """The only voter may move, because no other member could serve `member update`. A copy is still
+    rejected while the original runs."""
     original = closing(harness.Member("voter")).start().wait_ready()
     keys, learner = fill(original, 2), closing(harness.Member("learner"))
     assert original.gateway("cluster/member/add", peerURLs=[learner.peer], isLearner=True).status == 200
@@ -180,15 +181,15 @@ def test_only_voter_moves(closing, copy_of):
     assert_recovered([moved], keys, down=[learner], learners=[learner])
 
 
-def test_address_that_does_not_lead_back(three, copy_of):
-    """A member whose name is not published yet cannot be reached at the URL that it advertises. It
-    starts, but gives way to a process that does respond there."""
+def test_member_unreachable_at_its_own_url(three, copy_of):
+    """A member whose DNS name is not published yet is unreachable at its advertised URL. It starts anyway, but exits
+    when another process responds at that URL."""
     original = three.followers()[0]
     original.kill()
     copy = copy_of(original, original.name, "--initial-advertise-peer-urls", original.peer,
                    "--advertise-client-urls", original.client)
     assert_moved(three, original, copy.start())
-    # Without peers, so that it cannot fail for the entries that the copy has acknowledged.
+    # The peers are paused, so that the original cannot fail for lack of entries that the copy has acknowledged.
     for member in three.alive():
         member.pause()
     original.start()

@@ -1,5 +1,5 @@
-"""Data directories with damaged or misplaced files: a start changes nothing and names the next
-step, unless a power failure explains what it finds (Documentation/StorageEngine.md)."""
+"""Tests data directories with corrupted or misplaced files. The member changes nothing and names the next step, unless
+a power failure explains the state of the files (Documentation/StorageEngine.md)."""
 
 import hashlib
 import pathlib
@@ -53,7 +53,7 @@ def sources():
 
 
 class Directory:
-    """A copy of that member, whose log ends soon after its last record."""
+    """A copy of the data directory from `sources`, with a WAL that ends soon after its last record."""
 
     def __init__(self, sources, closing):
         source, self.older, self.foreign = sources
@@ -89,7 +89,7 @@ def directory(sources, closing):
 
 
 def without_database(directory):
-    """Only the log can show the damage: the database is behind it, as after kill -9."""
+    """Corrupts the WAL where only the WAL itself shows it: the database is older, as after kill -9."""
     directory.write(directory.offsets[40], bytes(8))
     directory.database.write_bytes(directory.older)
 
@@ -146,7 +146,7 @@ def test_manual(directory):
 
 
 def test_no_snap_directory(directory):
-    """The log is complete, so the member rebuilds what it has lost."""
+    """The WAL is complete, so the member rebuilds what it has lost."""
     shutil.rmtree(directory.database.parent)
     assert "next: Start the member" in directory.tool("check").stdout
     assert_recovered([directory.member.start()], written(PUTS), only="")

@@ -1,5 +1,5 @@
-"""Clusters that form themselves: by tokens of v2 and v3 services, by DNS; and what is said when that
-is impossible. The same scripts run against Debian's etcd where it has the feature."""
+"""Tests the bootstrap by v2, v3 and DNS discovery, and the errors when discovery fails. The same tests run against
+Debian's etcd where it has the feature."""
 
 import os
 
@@ -25,7 +25,7 @@ dns_mixes = [["ours"] * 3, ["3.5"] * 3, ["ours", "3.5", "ours"]]
 
 @pytest.fixture
 def seekers(closing):
-    """seekers(n, flags, program) makes n members that will look for each other."""
+    """Returns a function (count, flags, program) that creates members that will discover each other."""
     def make(count, flags, program="ours", prefix="n"):
         binaries = [PROGRAMS[p] for p in ([program] * count if isinstance(program, str)
                                           else program)]
@@ -65,7 +65,7 @@ def test_a_v2_token_is_made_by_one_command(start, seekers):
 
 
 FAILURES = {
-    # name: (size, registrations, what we say, what 3.4 says, its exit code)
+    # name: (size, registrations, our error, the error of etcd 3.4, the exit code of etcd 3.4)
     "no size": (None, {}, "discovery: size key not found", "Key not found", 1),
     "bad size": ("abc", {}, "discovery: size key is bad", "discovery: size key is bad", 1),
     # etcd 3.4 panics.
@@ -82,7 +82,7 @@ FAILURES = {
 
 @programs
 @pytest.mark.parametrize("case", FAILURES)
-def test_a_v2_token_that_cannot_be_used_is_named(directory, seekers, program, case):
+def test_an_unusable_v2_token_is_reported(directory, seekers, program, case):
     size, registrations, ours, theirs, code = FAILURES[case]
     url = v2_token(directory, size)
     member = seekers(1, ["--discovery", url, "--discovery-fallback", "exit"], program)[0]
@@ -104,7 +104,7 @@ def test_a_v2_token_that_cannot_be_used_is_named(directory, seekers, program, ca
     ("127.0.0.1:1/x", "invalid discovery URL", "first path segment in URL cannot contain colon"),
     ("http://127.0.0.1:1 2/x", "invalid discovery URL", "invalid port"),
 ])
-def test_a_discovery_url_that_is_none_is_named(directory, seekers, program, url, ours, theirs):
+def test_an_invalid_discovery_url_is_reported(directory, seekers, program, url, ours, theirs):
     flags = ["--discovery", url.replace("SERVICE", directory.client)]
     result, log = ended(seekers(1, flags, program)[0])
     assert result == 1
@@ -128,7 +128,7 @@ def test_a_member_without_its_data_is_a_duplicate(start, seekers, program):
 
 
 @programs
-def test_a_member_with_data_does_not_ask_again(start, seekers, program):
+def test_a_member_with_data_skips_discovery(start, seekers, program):
     service = start()
     member = seekers(1, ["--discovery", v2_token(service, 1)], program)[0]
     form([member])
@@ -140,13 +140,13 @@ def test_a_member_with_data_does_not_ask_again(start, seekers, program):
         or "already initialized" in member.log()
 
 
-def test_a_service_that_is_away_is_waited_for(closing, seekers):
+def test_a_member_waits_for_an_unreachable_service(closing, seekers):
     service = closing(harness.Member("service"))
     member = seekers(1, ["--discovery", service.client + "/v2/keys/t"])[0].start()
     wait_for_line(member, "retry connecting to discovery service")
     service.start().wait_ready()
     service.put("/t/_config/size", "1")
-    # It may have asked in between; then it was told that there is no size.
+    # If the member has asked before the size was stored, it has exited with an error.
     if member.process.poll() is not None:
         member.start()
     harness.eventually(lambda: not member.alive() or member.request("GET", "/health"),
@@ -157,7 +157,7 @@ def test_a_service_that_is_away_is_waited_for(closing, seekers):
     assert_recovered([member], {})
 
 
-def test_systemd_is_asked_for_patience_while_others_are_waited_for(start, seekers, tmp_path):
+def test_the_systemd_timeout_is_extended_during_discovery(start, seekers, tmp_path):
     url = v2_token(start(), 2)
     members = seekers(2, ["--discovery", url])
     with NotifySocket(tmp_path) as systemd:
@@ -178,14 +178,14 @@ def authority(tmp_path):
 def secure_service(closing, authority, binary=None, extra=()):
     pair = authority.leaf("service", san="IP:127.0.0.1,DNS:localhost",
                           usage="serverAuth,clientAuth")
-    # Naming an authority would make it ask for certificates.
+    # With a trusted CA, the service would require client certificates.
     flags = ["--cert-file", pair.cert, "--key-file", pair.key, *extra]
     return closing(SecureMember("service", binary, client_flags=flags)).start().wait_ready()
 
 
 @programs
 @pytest.mark.parametrize("secure", [False, True], ids=["http", "https"])
-def test_a_proxy_is_asked_for_the_service(closing, seekers, authority, program, secure):
+def test_discovery_through_an_http_proxy(closing, seekers, authority, program, secure):
     service = secure_service(closing, authority)
     url = v2_token(service, 1)
     if secure:
@@ -200,7 +200,7 @@ def test_a_proxy_is_asked_for_the_service(closing, seekers, authority, program, 
         assert f"GET {url}/_config/size" in [line.split("?")[0] for line in proxy.seen]
 
 
-def test_a_proxy_that_refuses_is_named(closing, seekers, authority):
+def test_a_rejection_by_the_http_proxy_is_reported(closing, seekers, authority):
     service = secure_service(closing, authority)
     url = v2_token(service, 1).replace(service.client, service.secure)
     proxy = closing(Proxy())
@@ -212,7 +212,7 @@ def test_a_proxy_that_refuses_is_named(closing, seekers, authority):
 
 
 @programs
-def test_whom_a_cluster_has_no_place_for_becomes_its_proxy(start, seekers, program):
+def test_a_surplus_member_falls_back_to_a_proxy(start, seekers, program):
     url = v2_token(start(), 1)
     member, surplus = seekers(2, ["--discovery", url], program)
     member.start().wait_ready()
@@ -262,7 +262,7 @@ V3_FAILURES = {
 
 
 @pytest.mark.parametrize("case", V3_FAILURES)
-def test_a_v3_token_that_cannot_be_used_is_named(directory, seekers, case):
+def test_an_unusable_v3_token_is_reported(directory, seekers, case):
     size, registrations, expected = V3_FAILURES[case]
     token = case.replace(" ", "-")
 
@@ -300,7 +300,7 @@ def test_a_v3_service_with_tls_and_users(closing, seekers, authority, service):
     form(seekers(2, flags + ["--discovery-user", "root:secret"]))
 
 
-def test_a_v3_service_whose_certificate_is_not_trusted_is_not_spoken_to(closing, seekers,
+def test_a_v3_service_with_an_untrusted_certificate_is_rejected(closing, seekers,
                                                                          authority, tmp_path):
     server = secure_service(closing, authority)
     token = new_token("--size", "1", "--endpoints", server.secure, "--insecure-skip-tls-verify")
@@ -310,7 +310,7 @@ def test_a_v3_service_whose_certificate_is_not_trusted_is_not_spoken_to(closing,
     form(seekers(1, token + ["--discovery-insecure-skip-tls-verify"]))
 
 
-def test_discovery_new_says_why_not():
+def test_discovery_new_reports_errors():
     done = run([OURS, "discovery", "new", "--size", "3", "--endpoints",
                 f"127.0.0.1:{free_port()}"])
     assert done.returncode == 1 and "onnection refused" in done.stderr and not done.stdout
@@ -380,7 +380,7 @@ def test_a_gateway_finds_members_by_dns(names, start, closing, tmp_path, program
 
 @dns_programs
 @pytest.mark.parametrize("case", ["nothing", "other port", "other scheme", "no address"])
-def test_records_that_do_not_fit_are_named(names, seekers, program, case):
+def test_mismatched_srv_records_are_reported(names, seekers, program, case):
     member = seekers(1, named_flags(), program)[0]
     port = harness.address_of(member.peer)[1]
     host = "--host-record=m0.example.test,127.0.0.1"
@@ -405,7 +405,7 @@ def test_records_that_do_not_fit_are_named(names, seekers, program, case):
     assert program != "ours" or "error setting up initial cluster" in log
 
 
-def test_a_long_answer_is_read_over_tcp(names, seekers):
+def test_a_long_dns_response_is_read_over_tcp(names, seekers):
     members = seekers(1, named_flags())
     many = [f"--srv-host=_etcd-server._tcp.example.test,m0.example.test,{port}"
             for port in range(1001, 1061)]
@@ -428,7 +428,7 @@ def test_a_long_answer_is_read_over_tcp(names, seekers):
     (["--discovery", "http://h/t", "--initial-cluster-state", "existing"],
      "discovery URL should not be set when joining existing initial cluster"),
 ])
-def test_settings_that_contradict_each_other_are_named(tmp_path, flags, expected):
+def test_conflicting_settings_are_reported(tmp_path, flags, expected):
     done = run([OURS, "--name", "n", "--data-dir", str(tmp_path / "data"), *flags])
     assert done.returncode == 1
     assert expected in done.stdout + done.stderr

@@ -1,5 +1,5 @@
-"""Requests on which releases of etcd disagree (ApplyHistory.md). Through our member, they never make the members
-diverge. Through etcd, they never do so in silence.
+"""Tests requests that releases of etcd apply differently (ApplyHistory.md). Sent through our member, they never cause a
+data inconsistency. Sent through etcd, they may cause one, and our member must then report it.
 
 ETCD_SWIFT_DISPUTE_REQUESTS sets the number of random requests for each release."""
 
@@ -145,7 +145,7 @@ def test_transaction(closing, release, name):
     mixed.assert_reported()
 
 
-def test_empty_permission_and_the_way_out(closing):
+def test_recovery_from_an_empty_permission(closing):
     mixed = closing(MixedCluster(ETCD34)).start()
     ours, etcd = mixed.ours, mixed.etcd
     assert mixed.call(ours, *EMPTY_GRANT).message == "etcdserver: invalid auth management" and mixed.agree()
@@ -171,7 +171,7 @@ def test_empty_permission_and_the_way_out(closing):
 
 
 @pytest.mark.long
-def test_peers_whose_client_port_is_out_of_reach(closing):
+def test_peers_whose_client_port_is_unreachable(closing):
     unused = f"http://127.0.0.1:{harness.free_port()}"
     mixed = closing(MixedCluster(ETCD34)).start()
     for member in mixed.members[1:]:

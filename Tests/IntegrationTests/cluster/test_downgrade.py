@@ -1,5 +1,5 @@
-"""Downgrades of a running cluster, one minor version at a time, and starts with an older release
-without one."""
+"""Tests downgrades of a running cluster, one minor version at a time, and the startup of an older release
+without a downgrade."""
 
 import pytest
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the reference
 
 
 def run_as(member, release):
-    """Restarts the member as another release of etcd; None is that of its cluster."""
+    """Restarts the member so that it emulates this release of etcd. With None, it follows the cluster version."""
     if member.alive():
         member.terminate()
     member.environment = {"ETCD_EMULATED_VERSION": release} if release else None
@@ -28,8 +28,8 @@ def wait_for(members, release, *names):
     harness.eventually(report, 30, f"{names} {release} on all members")
 
 
-def test_two_steps_and_back():
-    """The keys of both APIs stay, and etcd 3.5 can run on the directory afterwards."""
+def test_two_downgrades_and_an_upgrade():
+    """The keys of both APIs stay, and etcd 3.5 can run on the data directory afterwards."""
     with harness.Cluster(3) as cluster:
         cluster.write_anywhere("/kept", "v2")
         wait_for(cluster.members, "3.7", "etcdserver", "etcdcluster", "storage")

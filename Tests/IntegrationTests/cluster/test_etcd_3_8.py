@@ -49,7 +49,7 @@ def check(cluster, member):
 
 
 def test_without_snapshot_files():
-    """The log has a gap before a received snapshot, whose file is missing as 3.8 leaves it."""
+    """The WAL has a gap before a received snapshot, and the snapshot file is missing, as etcd 3.8 leaves it."""
     with harness.Cluster(3, flags=SHORT_LOG) as cluster:
         member = cluster.followers()[0]
         member.put("/kept", "1")
@@ -87,8 +87,8 @@ def remove_data(path):
 @pytest.mark.parametrize("is_installed", [False, True])
 @pytest.mark.long_except("True")
 def test_crash_after_an_empty_snapshot(is_installed):
-    """Below cluster version 3.6, before or after the received database has replaced the old one.
-    Only a damaged file, which may have contained v2 keys, prevents the start."""
+    """The member crashes below cluster version 3.6, before or after the received database has replaced the old one.
+    Only a corrupted snapshot file prevents the startup, because it may have contained v2 keys."""
     with harness.Cluster(3, flags=[*SHORT_LOG, "--emulated-version", "3.5"]) as cluster:
         member, leader = cluster.followers()[0], cluster.leader()
         snap = pathlib.Path(member.data_dir, "member/snap")
@@ -130,8 +130,8 @@ def test_snapshot_from_leader():
 
 
 @needs_etcd
-def test_visit():
-    """3.8 receives a snapshot in our directory, and records more of its own."""
+def test_switch_to_etcd_and_back():
+    """etcd 3.8 runs on our data directory, receives a snapshot, and takes further snapshots."""
     with harness.Cluster(3, flags=SHORT_LOG) as cluster:
         member, _, leader = cluster.members
         member.put("/kept", "1")
@@ -142,7 +142,7 @@ def test_visit():
 
 
 @needs_etcd
-def test_visit_of_the_only_member(start):
+def test_switch_of_the_only_member_to_etcd_and_back(start):
     """3.8 raises the cluster version, which must be lowered again."""
     member = start(flags=SHORT_LOG)
     member.put("/kept", "1")

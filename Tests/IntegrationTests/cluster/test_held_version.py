@@ -1,6 +1,5 @@
-"""A cluster that etcd has created keeps its version until the operator raises it, so that the
-previous program can return to its directories. ETCD_SWAP_WRITES is the number of writes before it
-does."""
+"""A cluster that etcd has created keeps its version until the operator raises it, so that a rollback to etcd remains
+possible. ETCD_SWAP_WRITES sets the number of writes before the rollback."""
 
 import json
 import os
@@ -51,7 +50,7 @@ def reaches(members, version):
 
 
 def created(release, size, closing, flags=()):
-    """A cluster of etcd that has its version."""
+    """Starts a cluster of this release, and waits until it has decided its cluster version."""
     cluster = closing(harness.Cluster(size, flags=flags))
     for member in cluster.members:
         run(release, member)
@@ -87,9 +86,9 @@ def findings(*words):
 @of(ETCD33, ETCD34, ETCD35, ETCD36)
 @pytest.mark.parametrize("size", [1, 3], ids=["alone", "three"])
 @pytest.mark.long_except("three-3.5", "alone-3.4")
-def test_there_and_back(release, size, closing):
-    """All members are swapped, write through snapshots, compactions and crashes, and are swapped
-    back. Every key is present."""
+def test_migration_and_rollback(release, size, closing):
+    """All members are migrated, accept writes across snapshots, compactions and crashes, and are rolled
+    back. No key is lost."""
     count = WRITES // ROUNDS
     cluster = created(release, size, closing, ["--snapshot-count", str(count // 3)])
     members, has_v2 = cluster.members, harness.has_v2(release.etcd)
@@ -125,8 +124,7 @@ def test_there_and_back(release, size, closing):
         leased = client.grant(v3_content.FOREVER).ID
         client.put("leased", "1", lease=leased)
     others = values(members[0], "k/")
-    # The first one leaves entries in its log that its database does not contain, and then needs a
-    # snapshot from a leader of ours.
+    # The first member has entries in its WAL that its database lacks, and then needs a snapshot from our leader.
     members[0].kill()
     if size > 1:
         cluster.write_anywhere("/led", "1")
@@ -152,7 +150,7 @@ def test_there_and_back(release, size, closing):
 
 
 @of(ETCD34, ETCD35)
-def test_forms_and_raise(release, closing):
+def test_held_version_is_reported_and_can_be_raised(release, closing):
     """Clients see the held release, the log and `diagnose` name it, and one setting raises it."""
     [member] = created(release, 1, closing).members
 
@@ -176,7 +174,7 @@ def test_forms_and_raise(release, closing):
 
 @of(ETCD33, ETCD34)
 def test_requests_of_later_releases(release, closing):
-    """Nothing enters the log that stops the old release, or gives a user the empty password."""
+    """No entry of the Raft log may crash the old release, or give a user an empty password."""
     theirs, ours = created(release, 2, closing).members
     swap(ours, PROGRAM)
     with Client(ours.client) as client, Client(theirs.client) as old:
@@ -202,7 +200,7 @@ def test_requests_of_later_releases(release, closing):
 
 @of(ETCD33, ETCD35)
 def test_new_member(release, closing):
-    """A member with an empty directory holds the version, also when it is the last one."""
+    """A member that joins with an empty data directory holds the version, even when it is the last member left."""
     [first] = created(release, 1, closing).members
     swap(first, PROGRAM).put("/kept", "1")
     late = closing(harness.Member("late"))
@@ -253,7 +251,7 @@ def test_member_that_never_started(release, closing):
 
 
 def lone_pair(programs, closing):
-    """Three members of which two run, at cluster version 3.0."""
+    """Returns three members of which two run, at cluster version 3.0."""
     members = closing(harness.Cluster(3, flags=["--snapshot-count", "10"])).members
     for program, member in zip(programs, members):
         run(program, member)
@@ -280,7 +278,7 @@ def test_beside_etcd_at_version_3_0(release, closing):
 
 @of(ETCD33, ETCD34, ETCD35, ETCD36, ETCD37)
 def test_late_member_of_any_release(release, closing):
-    """It applies all that our members have proposed without knowing its release."""
+    """The late member applies all entries that our members have proposed before they knew its release."""
     first, second, late = lone_pair([PROGRAM, PROGRAM], closing)
     passes_snapshots(first)
     swap(second, PROGRAM)
@@ -295,7 +293,7 @@ def test_late_member_of_any_release(release, closing):
 
 @of(ETCD33)
 def test_requests_of_later_releases_at_version_3_0(release, closing):
-    """A new member of ours runs as the newest release, but knows that of its peer."""
+    """Our new member runs as the newest release, but rejects requests that its older peer does not support."""
     ours = lone_pair([release, PROGRAM], closing)[1]
     with Client(ours.wait_ready().client) as client:
         without = client.call("UserAdd", name="certified", options={"no_password": True})
@@ -304,7 +302,7 @@ def test_requests_of_later_releases_at_version_3_0(release, closing):
 
 @of(ETCD33)
 def test_forced_backup(release, closing):
-    """In its log, 3.3 has removed the only voter before it added itself."""
+    """In this WAL, etcd 3.3 has removed the only voter before it added itself."""
     [source] = created(release, 1, closing, ["--snapshot-count", "10"]).members
     passes_snapshots(source)
     source.terminate()
@@ -312,7 +310,7 @@ def test_forced_backup(release, closing):
     harness.run([release.restorer, "backup", "--data-dir", source.data_dir, "--backup-dir",
                  member.data_dir, "--with-v3"], environment={"ETCDCTL_API": "2"}, check=True)
     run(release, member).wait_ready().put("/kept", "1")
-    # The first start of ours saves snapshots while it replays the log.
+    # At its first startup, our member saves snapshots while it replays the WAL.
     for program, flags in ((PROGRAM, ["--snapshot-count", "1"]), (PROGRAM, []), (release, [])):
         member.flags = flags
         assert swap(member, program).value("/kept", "?quorum=true") == "1"
@@ -320,7 +318,7 @@ def test_forced_backup(release, closing):
 
 
 def running(release, program, size, closing, flags=()):
-    """A cluster of this release in which `program` has taken the place of every member."""
+    """Returns a cluster of this release in which `program` has taken the place of every member."""
     cluster = created(release, size, closing, flags)
     if program.is_ours:
         for member in cluster.members:

@@ -1,5 +1,5 @@
-"""Members with the same ids and different histories, after mistakes of operators. No file is replaced
-without a person, and the cluster recovers when the mistake is taken back (Documentation/Lineage.md)."""
+"""Tests members that have the same IDs but different lineages, after an operator's mistake. No member replaces its data
+by itself, and the cluster recovers once the mistake is undone (Documentation/Lineage.md)."""
 
 import json
 import os
@@ -23,7 +23,7 @@ def unmount(member):
 
 
 def conflict(member):
-    """Waits until the member keeps its files, and returns what it tells the operator."""
+    """Waits until the member reports a conflict and keeps its data directory. Returns the reason that it logs."""
     wait_for_log(member, KEEPS_FILES)
     with pytest.raises(OSError):
         rawhttp.request(member.address, "GET", "/version", timeout=0.3)
@@ -52,7 +52,7 @@ def catch_up(members, keys):
 
 @pytest.fixture
 def backup(start, tmp_path):
-    """A file with 100 keys, and these keys."""
+    """Returns a backup file with 100 keys, and these keys."""
     source = start()
     keys = fill(source, 100)
     releases.save(source, tmp_path / "backup")
@@ -63,7 +63,7 @@ def backup(start, tmp_path):
 @pytest.mark.parametrize("first_program", ["ours", "etcd"])
 @pytest.mark.long_except("ours")
 def test_boot_without_volumes(closing, reference, first_program):
-    """etcd: ends with all keys."""
+    """All members boot without their volumes, which are then mounted one by one. etcd also ends with all keys."""
     program = harness.OURS if first_program == "ours" else reference
     cluster = closing(harness.Cluster(binaries=[program] * 3, flags=["--snapshot-count=20"])).start()
     first, second, third = cluster.members
@@ -102,7 +102,7 @@ def test_boot_without_volumes(closing, reference, first_program):
 @pytest.mark.long
 @pytest.mark.parametrize("restarts", [False, True])
 def test_boot_without_volumes_beside_etcd(closing, reference, restarts):
-    """No identity shows the mistake, but the leader lacks committed entries. etcd: ends with all keys."""
+    """No lineage reveals the mistake, but the leader lacks committed entries. etcd also ends with all keys."""
     cluster = closing(harness.Cluster(binaries=[harness.OURS, reference, reference])).start()
     first, *others = cluster.members
     keys = fill(first, 60)
@@ -126,16 +126,16 @@ def test_boot_without_volumes_beside_etcd(closing, reference, restarts):
 
 @pytest.mark.long
 @pytest.mark.parametrize("was_replaced", [False, True])
-def test_empty_cluster_of_etcd_has_overtaken(closing, reference, was_replaced):
-    """The member is not ahead, and no identity shows the mistake. etcd: it keeps its keys, and all
-    members have them when the volumes are back."""
+def test_empty_cluster_of_etcd_is_ahead(closing, reference, was_replaced):
+    """The member is not ahead of the leader, and no lineage reveals the mistake. With etcd, the member keeps its keys,
+    and all members have them once the volumes are back."""
     cluster = closing(harness.Cluster(binaries=[reference] * 3)).start()
     first, *others = cluster.members
     keys = fill(first, 20)
     catch_up(cluster.members, keys)
     for member in cluster.members:
         unmount(member)
-    # The leader knows what the member has acknowledged only if it has run there.
+    # The leader knows what the member has acknowledged only if the member has run in the empty cluster.
     for member in cluster.members if was_replaced else others:
         member.start()
     fill(others[0].wait_ready(), 40, "other")
@@ -160,7 +160,7 @@ def test_empty_cluster_of_etcd_has_overtaken(closing, reference, was_replaced):
 @pytest.mark.long
 @pytest.mark.parametrize("state, peers", [("new", "ours"), ("auto", "ours"), ("new", "etcd")])
 def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, peers):
-    """Its list has only itself, so it forms its cluster again. etcd: panics."""
+    """The member's --initial-cluster lists only itself, so it bootstraps its cluster again. etcd panics here."""
     program = reference if peers == "etcd" else harness.OURS
     cluster = closing(harness.Cluster(binaries=[program])).start()
     first = cluster.members[0]
@@ -184,8 +184,9 @@ def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, p
 
 
 @pytest.mark.long
-def test_swap_after_a_restore_on_one_member_of_etcd(closing, start, reference, tmp_path):
-    """The two that have started empty get the higher revision. etcd: the restored one keeps its keys."""
+def test_migration_after_a_restore_on_one_member_of_etcd(closing, start, reference, tmp_path):
+    """The two members that have started empty reach a higher revision. The restored member keeps its
+    keys, as in etcd."""
     source = start(binary=reference)
     keys = fill(source, 10)
     releases.save(source, tmp_path / "backup")
@@ -208,7 +209,7 @@ def test_swap_after_a_restore_on_one_member_of_etcd(closing, start, reference, t
 
 @pytest.mark.long
 def test_restore_on_one_member(closing, backup):
-    """The other two start empty. etcd: the restored one keeps its keys."""
+    """The other two members start empty. The restored member keeps its keys, as in etcd."""
     cluster = closing(harness.Cluster(3))
     restored, *empty = cluster.members
     restore(restored, backup[0])
@@ -217,7 +218,7 @@ def test_restore_on_one_member(closing, backup):
     told = conflict(restored)
     assert "this member has 100 keys" in told
 
-    # The operator keeps its data.
+    # The operator keeps the data of the restored member.
     for member in cluster.members:
         member.kill()
     examples.run_on_files("keep-own-data", restored)
@@ -229,7 +230,8 @@ def test_restore_on_one_member(closing, backup):
 
 
 def test_different_restores(closing, backup):
-    """As with a URL on two members, and its file on the third. etcd: their revisions differ."""
+    """Only two of the restores raise the revision, as when two members restore from a URL and the third from a file.
+    With etcd, the members then have different revisions."""
     cluster = closing(harness.Cluster(3))
     *raised, other = cluster.members
     for member in raised:
@@ -242,7 +244,7 @@ def test_different_restores(closing, backup):
     assert "100 keys at revision 101" in told and "keys at revision 1000000101" in told
     assert_recovered(raised, backup[1], only="key", down=[other])
 
-    # The operator keeps the data of the others.
+    # The operator keeps the data of the peers.
     other.terminate()
     examples.run_on_files("keep-data-of-peers", other)
     assert_recovered([other.start(), *raised], backup[1], only="key")
@@ -250,8 +252,8 @@ def test_different_restores(closing, backup):
 
 @pytest.mark.long
 @pytest.mark.parametrize("writes_between", [False, True])
-def test_each_from_its_own_snapshot(closing, tmp_path, writes_between):
-    """One of them by etcd's tool. etcd: with writes in between, the members differ."""
+def test_each_member_restores_its_own_snapshot(closing, tmp_path, writes_between):
+    """etcd's tool restores one of the members. With writes between the snapshots, etcd has a data inconsistency."""
     cluster = closing(harness.Cluster(3, flags=["--emulated-version=3.5"])).start()
     keys = fill(cluster.members[0], 10)
     for member in cluster.members:
@@ -272,8 +274,8 @@ def test_each_from_its_own_snapshot(closing, tmp_path, writes_between):
 
 
 def rolled_back_majority(closing):
-    """Returns a cluster whose first member leads, with copies of its directories; the keys in these,
-    and the present ones."""
+    """Returns a cluster with older copies of its data directories, the keys in these copies, and the current keys. The
+    first member is the leader."""
     cluster = closing(harness.Cluster(3)).start()
     cluster.members.sort(key=lambda member, leader=cluster.leader(): member is not leader)
     older = fill(cluster.members[0], 5)
@@ -285,8 +287,8 @@ def rolled_back_majority(closing):
     return cluster, older, newer
 
 
-def test_all_are_put_back(closing):
-    """Two boot before the third is put back. etcd: they may panic, and start afterwards."""
+def test_all_members_revert_to_older_copies(closing):
+    """Two members start before the third is reverted. With etcd, these two may panic, and start afterwards."""
     cluster, older, _ = rolled_back_majority(closing)
     last, *early = cluster.members
     for member in early:
@@ -302,8 +304,8 @@ def test_all_are_put_back(closing):
 
 @pytest.mark.long
 @pytest.mark.parametrize("has_equal_terms", [False, True])
-def test_majority_is_put_back_while_the_third_is_down(closing, has_equal_terms):
-    """etcd: the third never catches up, until a snapshot replaces its data."""
+def test_quorum_reverts_while_the_third_member_is_down(closing, has_equal_terms):
+    """The third member reports a conflict. With etcd, it stays behind until a snapshot replaces its data."""
     cluster, older, newer = rolled_back_majority(closing)
     last, *early = cluster.members
     if has_equal_terms:

@@ -22,7 +22,7 @@ from v3_reference import ETCD35, HAVE35, WHY35
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no --join")
 
 
-# What a start logs when it knows its id.
+# The messages that a member logs at startup once it knows its ID.
 BEGINNINGS = ("joining a running cluster", "restarting local member")
 ROOT = ("root", "secret")
 
@@ -53,7 +53,7 @@ class UnderLoad(Writes):
 
 @pytest.fixture
 def newcomer(closing):
-    """newcomer(cluster, name, *flags) gives a member that is not started."""
+    """Returns a function (cluster, name, *flags) that creates a member with --join, without starting it."""
     def make(cluster, name, *flags, **arguments):
         member = closing(Newcomer(name, flags=flags, **arguments))
         member.urls = [other.client for other in cluster.members]
@@ -68,12 +68,12 @@ def three():
 
 
 def votes(member):
-    """Its readiness includes that it is no learner."""
+    """Returns whether the member is a ready voter. /readyz fails on a learner."""
     return member.request("GET", "/readyz").status == 200
 
 
 def assert_joined(cluster, *newcomers, **options):
-    """The newcomers and the running members of a FilledCluster are all of its members, and have recovered."""
+    """Asserts that the cluster consists of its running members and the newcomers, and that all have recovered."""
     assert_recovered([*newcomers, *cluster.alive()], cluster.keys, **options)
 
 
@@ -109,7 +109,7 @@ def test_grow(newcomer):
 
 @pytest.mark.parametrize("way", ["password", "certificate"])
 def test_tls_and_users(closing, tmp_path, way):
-    """Both APIs of the other members want certificates, and only root may change the membership."""
+    """The client port and the peer port require mTLS, and only root may change the membership."""
     authority = Authority(tmp_path, "authority")
     pair = authority.leaf("member", cn="root" if way == "certificate" else "",
                           san="IP:127.0.0.1", usage="serverAuth,clientAuth")
@@ -135,7 +135,7 @@ def test_tls_and_users(closing, tmp_path, way):
 
 @pytest.mark.parametrize("keeps_data", [True, False])
 def test_interrupted(newcomer, keeps_data):
-    """Killed as soon as the cluster knows it; the next start continues, with or without the data."""
+    """The member is killed as soon as the cluster has added it. Its next startup continues, with or without data."""
     with FilledCluster(1) as cluster:
         first = cluster.members[0]
         member = newcomer(cluster, "second")
@@ -163,7 +163,7 @@ def test_awaited_voter(newcomer):
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 @pytest.mark.long_except("localhost")
 def test_awaited_voter_with_users(newcomer, tmp_path, host):
-    """A login needs the quorum, too. The URL of --join need not be the advertised one."""
+    """Authentication needs a quorum, too. The URL of --join need not be the advertised one."""
     (tmp_path / "password").write_text("secret")
     with FilledCluster(1) as cluster, Client(cluster.members[0].client) as client:
         done(client.call("UserAdd", name="root", password="secret"))
@@ -183,7 +183,8 @@ def test_awaited_voter_with_users(newcomer, tmp_path, host):
 
 @pytest.mark.parametrize("has_leader", [0, 1])
 def test_foreign_caller(closing, tmp_path, has_leader):
-    """A caller's list counts only if the endpoint reports an id on it, and has no leader."""
+    """A joining member trusts the member list of a peer that contacts it only if the --join endpoint reports an ID on
+    that list, and has no leader."""
     class Pages(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             seen.append(self.path)
@@ -230,7 +231,7 @@ def test_replace_under_load(three, newcomer):
         killed = time.monotonic()
         lost.kill()
         three.leader()
-        # Requests that the killed member or its election has cost.
+        # Requests may have failed because of the kill or the election. No later request may fail.
         writes.progress()
         failures = list(writes.failures)
         member = newcomer(three, "infra9", "--replace", lost.name)
@@ -243,13 +244,13 @@ def test_replace_under_load(three, newcomer):
           f"{redundant - killed:.1f} s after the loss, {len(writes.acknowledged)} writes")
     assert_recovered([*three.alive(), member], writes.values())
     agree([*three.alive(), member])
-    # Any one may fail again.
+    # The cluster tolerates the failure of a member again.
     survivor.kill()
     assert_recovered([*three.alive(), member], writes.values(), down=[survivor])
 
 
 def test_lost_data(three, newcomer):
-    """A member whose disk is lost returns under its name and address, when it is told to."""
+    """A member that has lost its disk rejoins under its old name and address, but only with --replace."""
     lost = three.members[1]
     lost.kill()
     member = newcomer(three, lost.name, peer=lost.peer, client=lost.client)
@@ -260,7 +261,7 @@ def test_lost_data(three, newcomer):
 
 
 def test_mistakes(three, newcomer):
-    """Each is refused with the next step, which works, and the cluster is not changed."""
+    """Each mistake is rejected with advice that works, and leaves the cluster unchanged."""
     number = three.members[2].id()
     refused(newcomer(three, "infra0"), "the cluster already has a member infra0")
     refused(newcomer(three, "new", "--replace", "infra2"), f"infra2 ({number}) is running")
@@ -276,7 +277,7 @@ def test_mistakes(three, newcomer):
 
 
 def elsewhere():
-    """A URL at which nothing listens."""
+    """Returns a URL at which nothing listens."""
     return f"http://127.0.0.1:{harness.free_port()}"
 
 
@@ -336,8 +337,8 @@ def test_unreachable_newcomer(three, newcomer):
 
 @pytest.mark.long
 def test_continues_after_removal(three, newcomer):
-    """The state that a kill after the removal leaves, if the newcomer has lost its directory, too.
-    Later the setting stays, and has no effect on a member that has the name of the lost one."""
+    """The newcomer continues as if it had been killed after the removal, and had lost its data directory. Later,
+    --replace is still set, but has no effect on a new member with the name of the lost one."""
     lost, first = three.members[2], three.members[0]
     assert three.remove(lost).status == 204
     lost.wait_exit()
@@ -365,7 +366,7 @@ def test_killed_while_replacing(newcomer):
         harness.eventually(lambda: "removed the lost member" in member.log(), 40, "the removal",
                            pause=0.002)
         member.kill()
-        # The kill may have come too late to precede the log.
+        # The member may have created its WAL before the kill.
         for name in ("wal", "snap"):
             shutil.rmtree(pathlib.Path(member.data_dir, "member", name), ignore_errors=True)
         assert_joined(cluster, member.start())
@@ -378,7 +379,8 @@ def test_killed_while_replacing(newcomer):
     pytest.param(ETCD35, id="3.5", marks=pytest.mark.skipif(not HAVE35, reason=WHY35))])
 @pytest.mark.long
 def test_replace_with_tls_and_users(closing, tmp_path, binary):
-    """Three of four run. Ours accept the learner beside the lost member; it is killed meanwhile."""
+    """Three of four members run, and the learner is killed while it joins. Our members accept the learner before the
+    lost member is removed."""
     authority = Authority(tmp_path, "authority")
     pair = authority.leaf("member", cn="root", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
     files = {"client_flags": authority_flags(authority, pair),
@@ -403,7 +405,7 @@ def test_replace_with_tls_and_users(closing, tmp_path, binary):
 
 @pytest.mark.long
 def test_two_newcomers(three, newcomer):
-    """Both are to replace the same member: one does, and the other one says so."""
+    """Two members try to replace the same member. One succeeds, and the other exits with an explanation."""
     lost = three.members[2]
     lost.kill()
     both = [newcomer(three, name, "--replace", lost.name).start() for name in ("x", "y")]
@@ -419,7 +421,7 @@ def test_permanent_learner(newcomer):
         harness.eventually(lambda: "remaining a learner" in member.log(), 40, "the end of joining")
         assert_joined(cluster, learners=[member])
         assert not votes(member)
-        # Its settings on another machine do not make it the remains of an interrupted start.
+        # A copy of the learner's settings must not treat the running learner as the remains of an interrupted join.
         before = ids(cluster.members[0])
         refused(newcomer(cluster, "reader", "--initial-advertise-peer-urls", member.peer),
                 "is running with the peer URLs of this one")
@@ -427,7 +429,7 @@ def test_permanent_learner(newcomer):
 
 
 @pytest.mark.long
-def test_learner_of_an_operator_stays_one_with_auto(closing, newcomer):
+def test_learner_added_by_an_operator_is_not_promoted_with_auto(closing, newcomer):
     with FilledCluster(1, flags=["--max-learners=2"]) as cluster:
         first, reader = cluster.members[0], closing(harness.Member("reader", flags=cluster.flags))
         with Client(first.client) as client:
@@ -437,13 +439,13 @@ def test_learner_of_an_operator_stays_one_with_auto(closing, newcomer):
         reader.start().wait_ready().terminate()
         reader.state = "auto"
         reader.start().wait_ready()
-        # A member that has added itself begins later, and so is promoted later than it would be.
+        # The second member joins later, so a wrong promotion of the reader would have happened by the time it votes.
         assert_joined(cluster, newcomer(cluster, "second", *cluster.flags).start(), learners=[reader])
         assert not votes(reader)
 
 
 def test_endpoint_is_a_learner(newcomer):
-    """That is a reason to try the next endpoint, not to end the start."""
+    """If an endpoint is a learner, the joining member keeps trying instead of exiting."""
     with harness.Cluster(1) as cluster:
         reader = newcomer(cluster, "reader", "--auto-promote-learners=false").start().wait_ready()
         member = newcomer(cluster, "second")
@@ -466,7 +468,7 @@ def test_replace_in_newest_etcd(newcomer):
 
 @pytest.mark.skipif(not GO[-1].available, reason="needs etcd 3.7")
 def test_leader_without_metrics(newcomer):
-    """The client port of etcd serves gRPC only. The start ends, and the way that it names works."""
+    """The client port of etcd serves only gRPC. The joining member exits, and its advice works."""
     with GO[-1].cluster(3) as cluster:
         lost = cluster.members[2]
         number, keys = lost.id(), fill(lost, 2)

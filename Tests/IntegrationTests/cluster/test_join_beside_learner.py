@@ -1,4 +1,4 @@
-"""--join and --replace while a learner that is meant to stay one takes the only place for learners."""
+"""Tests --join and --replace while a permanent learner takes the only place for a learner."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Which member leads: by --leader-priority, and when the leader is removed."""
+"""Tests which member becomes the leader: with --leader-priority, and when the leader is removed."""
 
 import contextlib
 import itertools
@@ -26,7 +26,7 @@ def move_leader(cluster, target):
     eventually(attempt, PATIENCE, f"{target.name} leads")
 
 
-def test_preferred_member_takes_over():
+def test_preferred_member_becomes_leader():
     with contextlib.closing(harness.Cluster(flags=QUICK)) as cluster:
         avoided, _, preferred = cluster.members
         avoided.flags += ["--leader-priority", "-5"]
@@ -37,7 +37,7 @@ def test_preferred_member_takes_over():
 
 
 @pytest.mark.skipif(not os.access(harness.REFERENCE, os.X_OK), reason="needs etcd")
-def test_preferred_member_takes_over_from_etcd():
+def test_preferred_member_becomes_leader_beside_etcd():
     programs = [harness.REFERENCE, harness.REFERENCE, harness.OURS]
     with contextlib.closing(harness.Cluster(binaries=programs, flags=QUICK)) as cluster:
         preferred = cluster.members[2]
@@ -94,7 +94,7 @@ def test_end_of_the_leader_restarts_the_ttl(closing):
 
 @pytest.mark.release("3.5")
 @pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)
-def test_renewals_of_one_stream_reach_either_leader(closing):
+def test_keep_alives_of_one_stream_reach_either_leader(closing):
     programs = [v3_reference.ETCD35, harness.OURS, harness.OURS]
     with contextlib.closing(harness.Cluster(binaries=programs)) as cluster:
         *leaders, follower = cluster.start().members
@@ -102,7 +102,7 @@ def test_renewals_of_one_stream_reach_either_leader(closing):
         leases = [client.grant(600).ID, 7] * 150
         for leader in leaders:
             move_leader(cluster, leader)
-            # Neither program hands the times of leases to the other.
+            # Neither program passes the remaining TTLs to the other.
             assert remaining(follower, leases[0]) > 500
             with client.stream("LeaseKeepAlive", *({"ID": lease} for lease in leases)) as stream:
                 assert [stream.next().TTL for _ in leases] == [600, 0] * 150

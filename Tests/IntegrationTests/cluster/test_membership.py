@@ -41,7 +41,7 @@ def test_add_and_remove(three):
     assert len(three.members[0].members()) == 3
     assert_recovered(three.alive(), three.keys)
     three.members[0].put("/after", "3")
-    # It stays out, and says so, when it is started again.
+    # After a restart, the removed member exits again and logs the reason.
     late.start()
     assert late.wait_exit() == REMOVED or harness.TESTING_REFERENCE
     assert "removed" in late.current_log().lower()
@@ -58,14 +58,14 @@ def test_remove_the_leader(three):
 
 
 def test_remove_through_itself(three):
-    """The member that is asked removes itself; the answer still arrives."""
+    """The member that receives the request removes itself, and the client still gets the response."""
     victim = three.followers()[0]
     assert three.remove(victim, through=victim).status == 204
     assert victim.wait_exit() == REMOVED
 
 
 def test_update_peer_url(three):
-    """A member moves to another port: announced first, then restarted."""
+    """A member moves to another port. Its peer URL is updated first, and then it restarts."""
     moving = three.followers()[0]
     new = f"http://127.0.0.1:{harness.free_port()}"
     listed = {m["name"]: m["id"] for m in moving.members()}
@@ -81,7 +81,7 @@ def test_update_peer_url(three):
 
 
 def changes(binary):
-    """A script of member changes with every kind of refusal; answers without ids."""
+    """Runs valid and invalid membership changes, and returns the responses without IDs."""
     lines = []
     with harness.Cluster(3, [binary] * 3, flags=["--cors", "*"]) as cluster:
         first = cluster.members[0]
@@ -118,7 +118,7 @@ def changes(binary):
     return lines
 
 
-def test_same_answers_as_the_reference(reference):
+def test_same_responses_as_the_reference(reference):
     theirs, ours = changes(reference), changes(harness.OURS)
     assert ours == theirs
     statuses = [line[1].split()[1] for line in ours[:-1]]
@@ -126,7 +126,7 @@ def test_same_answers_as_the_reference(reference):
 
 
 def refused(member, *words, seconds=40):
-    """The program ends with an error and its log, which is returned, names the reason."""
+    """Asserts that the member exits with an error and logs all of `words`. Returns its log."""
     try:
         member.start()
         code = member.wait_exit(seconds)
@@ -140,7 +140,7 @@ def refused(member, *words, seconds=40):
 
 
 def test_bad_joins(three):
-    """Each refused with the reason, the running cluster undisturbed."""
+    """Each invalid join is rejected with a reason, and does not disturb the running cluster."""
     listing = three.members[0].initial_cluster
 
     unannounced = harness.Member("stranger")
@@ -176,8 +176,8 @@ def test_bad_joins(three):
     three.write_anywhere("/undisturbed", "1")
 
 
-def test_lost_majority(three):
-    """Reads from the local tree go on, writes and quorum reads are refused in time with 500/300."""
+def test_lost_quorum(three):
+    """Local reads still work. Writes and quorum reads fail in time, with status 500 and error code 300."""
     three.write_anywhere("/kept", "1")
     survivor = three.members[0]
     harness.eventually(lambda: survivor.get("/kept").status == 200, 10, "replication")
@@ -202,7 +202,7 @@ def test_learner_limit(start):
         for port, code in [(1, "OK"), (2, "OK"), (3, "FAILED_PRECONDITION")]:
             answer = client.call("MemberAdd", peerURLs=[f"http://127.0.0.1:{port}"], isLearner=True)
             assert answer.code == code, answer
-    # The check at start reads the database, which follows the log ten times a second.
+    # The check at startup reads the database, which is committed ten times a second.
     database = pathlib.Path(member.data_dir, "member/snap/db")
     harness.eventually(lambda: database.read_bytes().count(b"isLearner") >= 2, 10, "both learners")
     member.terminate()

@@ -1,5 +1,5 @@
-"""Our members and members of etcd 3.4 in one cluster, in both majorities: every write readable
-everywhere, either kind as leader, either kind killed."""
+"""Tests clusters of our members and etcd 3.4, in which either program has two of the three members. Every write must be
+readable on all members, whichever program leads or is killed."""
 
 import os
 import time
@@ -33,7 +33,7 @@ def cluster(mixed):
 
 
 def check_everywhere(cluster, prefix):
-    """A write through each member, read through each."""
+    """Writes through each member, and reads each write through all members."""
     for number, member in enumerate(cluster.members):
         answer = member.put(f"{prefix}/{number}", f"value {number}")
         assert answer.status in (200, 201), answer
@@ -46,7 +46,7 @@ def test_members_agree(cluster):
         listings = [member.members() for member in cluster.members]
         return listings[0] == listings[1] == listings[2] \
             and all(m["clientURLs"] for m in listings[0])
-    # The publication of the last one reaches the others a moment later.
+    # The client URLs of the last member reach its peers a moment later.
     harness.eventually(agree, 10, "equal lists of members")
     harness.eventually(lambda: {m.cluster_version() for m in cluster.members} == {"3.4.0"}, 20,
                        "the lowest version decides")
@@ -57,7 +57,7 @@ def test_either_leads(cluster, binary):
     make_leader(cluster, binary)
     prefix = f"/led/{os.path.basename(binary)}"
     check_everywhere(cluster, prefix)
-    # What the leader's clock drives, seen by a watcher on every member.
+    # The leader's clock expires a key, and watchers see its events.
     watches = [Watch(member, prefix + "/brief") for member in cluster.members]
     started = time.time()
     index = cluster.members[0].put(prefix + "/brief", "1", ttl="1").json()["node"]["modifiedIndex"]
@@ -71,7 +71,7 @@ def test_either_leads(cluster, binary):
 
 
 def test_same_tree(cluster):
-    """After odd content through every member, all trees are equal down to the indexes."""
+    """After unusual writes through every member, all v2 trees are equal, including their indexes."""
     for member in cluster.members:
         content.fill(member.address)
     cluster.write_anywhere("/same/mark", "1")
@@ -83,7 +83,7 @@ def test_same_tree(cluster):
 
 @pytest.mark.long_except("two of us, one of etcd")
 def test_one_killed(cluster):
-    """Each in turn: the other two serve, the dead one catches up from its own log."""
+    """Each member is killed in turn. The other two keep serving, and it catches up after its restart."""
     for number, victim in enumerate(cluster.members):
         victim.kill()
         for step in range(30):
@@ -112,7 +112,7 @@ def test_all_killed(cluster):
                          ids=["from etcd to us", "from us to etcd"])
 @pytest.mark.long
 def test_snapshot_transfer(sender, receiver):
-    """A member that was down for longer than the log reaches back gets a snapshot."""
+    """A member that has missed more entries than the leader's Raft log keeps receives a snapshot."""
     with harness.Cluster(3, [sender, sender, receiver], flags=["--snapshot-count", "100"]) as three:
         late = three.members[2]
         three.members[0].put("/before", "1")

@@ -24,7 +24,7 @@ def zone(closing, tmp_path):
 
 @pytest.fixture
 def pods(closing, zone):
-    """pods(binaries) gives three members that are not started."""
+    """Returns a function that creates a cluster of three members with host names, without starting it."""
     def make(binaries=(None,) * 3, scheme="http"):
         def free():
             return harness.free_port(), harness.free_port()
@@ -54,7 +54,7 @@ def with_tls(cluster, directory):
     None, pytest.param(ETCD35, marks=pytest.mark.skipif(not HAVE35, reason=WHY35))],
     ids=["ours", "etcd"])
 def test_swapped_addresses(pods, zone, others):
-    """Each restarts on the address of another one, and the names are corrected later."""
+    """Each member restarts on the address of another member, and DNS is corrected later."""
     cluster = pods([None, others, others]).start()
     first = cluster.members[0]
     for number, pod in enumerate(cluster.members):
@@ -86,7 +86,7 @@ def test_name_that_is_published_when_ready(pods, zone):
 
 
 def test_first_name_server_is_down(pods, zone):
-    """A lookup takes longer than any dial may."""
+    """A DNS lookup takes longer than any dial timeout."""
     cluster = pods().start()
     pod = cluster.members[2]
     pod.kill()
@@ -98,7 +98,7 @@ def test_first_name_server_is_down(pods, zone):
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.long_except("https")
 def test_names_that_do_not_exist(pods, zone, tmp_path, scheme):
-    """With TLS, the missing name is looked up by the members that its owner connects to."""
+    """With TLS, the peers also look up the missing name when its member connects to them."""
     cluster = pods(scheme=scheme)
     if scheme == "https":
         with_tls(cluster, tmp_path)
@@ -109,7 +109,7 @@ def test_names_that_do_not_exist(pods, zone, tmp_path, scheme):
     began, before = time.monotonic(), len(zone.queries)
     harness.eventually(lambda: f"DNS lookup of {pod.host}: no such host" in cluster.members[0].log()
                        and zone.queries[before:].count(pod.host) >= 24, 15, "repeated lookups")
-    # Two queries a second for each user of the name, of which a start has up to ten; no flood.
+    # Each user of the name may send two queries a second, and there are up to ten users during a startup.
     assert zone.queries[before:].count(pod.host) <= 20 * (time.monotonic() - began + 1)
     pod.publish()
     assert_recovered(cluster.members, cluster.keys)

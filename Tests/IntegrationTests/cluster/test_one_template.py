@@ -32,7 +32,7 @@ def configure(members, state="auto"):
 
 @pytest.fixture
 def three(closing):
-    """Members that are not started."""
+    """Returns three members that are not started yet."""
     return configure([closing(harness.Member(f"m{number}")) for number in range(3)])
 
 
@@ -66,7 +66,7 @@ def has_log(member):
 
 
 def call(member, method, **fields):
-    """A call that may be repeated, because an election can interrupt it."""
+    """Retries the call until it succeeds, because an election can interrupt it."""
     def attempt():
         with Client(member.client) as client:
             answer = client.call(method, **fields)
@@ -84,7 +84,7 @@ def form(members):
 
 @pytest.mark.parametrize("order", ORDERS, ids=str)
 def test_any_order(three, order):
-    """A majority is not enough, and those that wait are alive but not ready."""
+    """The bootstrap needs all members, not only a quorum. The waiting members are live, but not ready."""
     for member in (three[number] for number in order[:2]):
         probes = ("127.0.0.1", harness.free_port())
         member.flags += ["--listen-metrics-urls", "http://%s:%d" % probes]
@@ -127,7 +127,7 @@ def test_whole_life(closing, tmp_path):
 
 
 def test_two_volumes_missing(three):
-    """Neither the silence of the third nor its lack of a majority lets the two start."""
+    """The two empty members must not bootstrap, whether the third member is down or runs without a quorum."""
     survivor, unmounted, deleted = form(three)
     for member in three:
         member.kill()
@@ -143,7 +143,7 @@ def test_two_volumes_missing(three):
 
 
 def test_volume_that_returns(three):
-    """The member has replaced itself meanwhile, so the volume has a removed id."""
+    """The member has replaced itself meanwhile, so the volume has a removed ID."""
     member = form(three)[0]
     member.kill()
     os.rename(member.data_dir, f"{member.directory}/volume")
@@ -155,7 +155,7 @@ def test_volume_that_returns(three):
 
 
 def test_id_that_may_have_voted(three, closing):
-    """One member lists an id as never started. It may only have missed that start."""
+    """One member lists an ID as never started. That is no proof, because this member may have missed the startup."""
     witness, *others = form(three)
     added = closing(harness.Member("added"))
     call(witness, "MemberAdd", peerURLs=[added.peer])
@@ -206,7 +206,8 @@ def test_tls_and_users(closing, tmp_path):
 
 
 def test_emptied_with_state_new(three):
-    """No peer runs at its start. Its vote would elect the one that lacks an acknowledged write."""
+    """An emptied member starts while its peers are down. It must not vote, because it would elect the member that lacks
+    an acknowledged write."""
     holder, lagging, emptied = form(configure(three, "new"))
     lagging.kill()
     call(holder, "Put", key="acknowledged")
@@ -214,7 +215,7 @@ def test_emptied_with_state_new(three):
     wipe(emptied)
     logs(emptied, "listening for peer traffic")
     logs(emptied, '"situation":"lost-quorum"', lagging.start)
-    # The log that it has created meanwhile changes nothing.
+    # The WAL that the member has created meanwhile does not end the wait.
     emptied.kill()
     logs(emptied, '"situation":"lost-quorum"')
     serve(three, ["kept", "acknowledged"])

@@ -65,7 +65,7 @@ SEQUENCES = {
 
 @pytest.fixture(autouse=True)
 def long_leases(monkeypatch):
-    """Beside other tests, the holder may not get to run in time."""
+    """Lengthens the leases, because other tests can delay the client that sends the keep-alives."""
     monkeypatch.setattr(differential_clients, "LEASE_SECONDS", 600)
 
 
@@ -89,7 +89,7 @@ def test_no_worse_than_etcd(tmp_path, monkeypatch, name, etcd):
 
 
 def test_notices_lost_writes(tmp_path, reference):
-    """Our member is put back to an older copy where etcd is only stopped."""
+    """Our member is reverted to an older copy, in a step in which etcd is only stopped."""
     steps = parse("form m0 ours=m0; copy m0; stop m0; start m0")
     record = differential.run_etcd(tmp_path / "etcd", releases.GO[0], steps, harness.READY_SECONDS * harness.SLOWNESS)
     record[2] = *parse("rollback m0"), record[2][1]

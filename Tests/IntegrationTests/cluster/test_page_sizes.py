@@ -57,7 +57,7 @@ def test_snapshot_with_another_page_size(closing, large):
     late.terminate()
     assert page_size(late) != page_size(first)
     keys = fill(first, 30)
-    # After a restart, the others no longer have the entries that the late member lacks.
+    # After a restart, the peers no longer have the entries that the late member lacks.
     first.kill()
     second.kill()
     cluster.start()

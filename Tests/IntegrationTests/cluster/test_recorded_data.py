@@ -23,7 +23,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="3.4 cannot op
 
 
 def opened(release, name, member):
-    """Gives the member a recorded directory; returns what was recorded with it."""
+    """Unpacks a recorded data directory for the member, and returns the expected state."""
     return recorded_data.unpack(recordings.FOLDER / release / f"{name}.zip", member.data_dir)
 
 
@@ -41,7 +41,7 @@ def reaches(member, version):
 
 
 def assert_recorded_member_recovered(member, expected, writes):
-    """The member keeps the peer URL of the recording. That has only digests of its keys, which `state` compares."""
+    """The member keeps the recorded peer URL. The recording has only digests of its keys, which `state` compares."""
     [(_, _, member.peer, _)] = expected["state"]["members"]
     assert_recovered([member], writes)
 
@@ -86,8 +86,8 @@ def test_snapshot(release, closing, tmp_path):
 
 
 @RECORDED
-def test_lowered(release, closing):
-    """A cluster that is being lowered stays at its target under the newest release. By default a
+def test_downgrade_in_progress(release, closing):
+    """A cluster that is being downgraded stays at its target under the newest release. By default a
     member runs as the target, which ends the downgrade."""
     member = closing(harness.Member("lowered"))
     expected = opened(release, "lowered", member)
@@ -141,8 +141,8 @@ METRICS = "http://127.36.1.3:2381"
 
 
 def applied():
-    """The number of log entries that the member has applied. Its client port has no responses
-    without a leader."""
+    """Returns the number of applied entries from the metrics port. Without a leader, the client port does
+    not respond."""
     text = rawhttp.request(harness.address_of(METRICS), "GET", "/metrics").body.decode()
     # Until its files are open, a member has only the metrics of its startup.
     found = re.search(r"^etcd_server_proposals_applied_total (\S+)$", text, re.M)

@@ -1,5 +1,5 @@
-"""kill -9 right behind an acknowledged write, then every way to get the data back: each one must
-have that write. `ETCD_SWIFT_RECOVERY_ROUNDS=50` for more than a sample."""
+"""Kills the leader right after an acknowledged write, and tries every method of disaster recovery. Each method must
+keep that write. Set ETCD_SWIFT_RECOVERY_ROUNDS=50 for a thorough run."""
 
 import os
 import shutil
@@ -25,7 +25,7 @@ def tool(*words):
 
 
 def copied(member):
-    """A stopped member's directory in another place, as a member that has not started yet."""
+    """Returns a new, stopped member with a copy of this stopped member's data directory."""
     copy = harness.Member(member.name, client=member.client, peer=member.peer, flags=member.flags)
     copy.initial_cluster = member.initial_cluster
     shutil.copytree(member.data_dir, copy.data_dir)
@@ -33,7 +33,7 @@ def copied(member):
 
 
 def restored(member):
-    """From the database as the crash left it: the last writes are in the log alone."""
+    """Restores the database as the crash has left it. The last writes are only in the WAL."""
     copy = harness.Member(member.name, client=member.client, peer=member.peer, flags=member.flags)
     tool("snapshot", "restore", f"{member.data_dir}/member/snap/db", "--skip-hash-check",
          "--data-dir", copy.data_dir, "--name", copy.name, "--initial-cluster",
@@ -62,7 +62,7 @@ def check(copy, last, extra=(), binary=None, has_v2=True):
 
 
 def write_and_kill(member, count):
-    """kill -9 as soon as the last write is acknowledged."""
+    """Writes keys, and kills the member as soon as the last write is acknowledged."""
     with Client(member.client) as client:
         for number in range(count + 1):
             assert member.put("/last", number).status in (200, 201)
@@ -93,7 +93,7 @@ def test_last_write(size, number):
 
 @pytest.mark.skipif(not v3_reference.HAVE34, reason=v3_reference.WHY34)
 def test_backup_with_snapshot():
-    """etcdctl backup gives the member another id than the snapshot tells of."""
+    """`etcdctl backup` gives the member an ID that differs from the ID in the snapshot."""
     member = harness.single(flags=["--snapshot-count", "10"])
     try:
         for number in range(15):

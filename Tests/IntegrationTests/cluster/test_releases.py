@@ -13,19 +13,19 @@ from recovery import assert_recovered
 from releases import GO, OURS, RAISED, Writes, agree
 from v3_client import Client
 
-# What the log of a release contains that is started on the directory of a newer one.
+# The error that each release logs when it starts on the data directory of a newer release.
 OLDER = {"3.4": "cluster cannot be downgraded",
          "3.5": "invalid downgrade; server version is lower than determined cluster version",
          "3.6": 'version "3.7.0" is not supported'}
-# The same of etcd where its log has v2 requests of an older release. Our program reads them, and
-# writes none that etcd cannot read.
+# The error that etcd logs if its WAL has v2 requests of an older release. Our program reads these requests, and writes
+# none that etcd cannot read.
 NEWER = {("3.4", "3.6"): "detected disallowed v2 WAL",
          ("3.4", "3.7"): "unmarshal should never fail",
          ("3.5", "3.7"): "unmarshal should never fail"}
 
 
 def error_of(what, source, program):
-    """The error of `program` on a member, directory or snapshot of `source`; None if it serves."""
+    """Returns the error of `program` on a member, directory or snapshot of `source`; None if it serves."""
     versions = source.version, program.version
     if what == "snapshot":
         # etcd 3.5 does not read the cluster version in the database; ours does.
@@ -111,7 +111,7 @@ def fill(member):
 @matrix
 @pytest.mark.long_except("3.4 to ours", "3.5 to ours", "ours as 3.5 to 3.5", "ours to ours as 3.6")
 def test_directory(source, program):
-    """`program` starts on the directory of a killed member of `source`."""
+    """`program` starts on the data directory of a killed member of `source`."""
     with source.cluster(1) as cluster:
         [member] = cluster.members
         revision, hashed = fill(member)
@@ -185,7 +185,7 @@ def test_replaced_in_place(steps):
 @pytest.mark.parametrize("release", GO[2:], ids=str)
 @pytest.mark.long
 def test_v2_keys(release):
-    """The v2 keys can only be read while a member cannot store them, and changed when it has left."""
+    """The v2 keys are read-only while a member cannot store them, and writable again once it has left."""
     [ours] = [ours for ours in OURS if ours.version == release.version]
     with ours.cluster(2) as cluster:
         first, second = cluster.members
@@ -207,7 +207,7 @@ def test_v2_keys(release):
 @pytest.mark.long
 @pytest.mark.parametrize("etcd", releases.GO[2:], ids=str)
 def test_member_that_was_not_restored(closing, tmp_path, etcd):
-    """It has neither the keys nor the cluster version, and says what to do. etcd: serves without the keys."""
+    """The member lacks the keys and the cluster version, and says what to do. etcd serves without the keys."""
     if not etcd.available:
         pytest.skip(f"needs etcd {etcd}")
     source = closing(etcd.member("source")).start().wait_ready()

@@ -1,7 +1,7 @@
-"""Members of a cluster that repair their damaged files, or say why they do not.
+"""Members repair their corrupted files, or say why they cannot.
 
-ETCD_SWIFT_DAMAGE_SECONDS makes test_under_load damage members at random for so long; pytest's -s
-shows the times. ETCD_SWIFT_DAMAGE_PEERS names the program of two of its three members."""
+ETCD_SWIFT_CORRUPTION_SECONDS sets how long test_under_load corrupts members at random, and `pytest -s` shows the repair
+times. ETCD_SWIFT_CORRUPTION_PEERS names the program of two of its three members."""
 
 import contextlib
 import errno
@@ -55,7 +55,7 @@ class Three(harness.Cluster):
             key = f"mark/{len(self.marks)}"
             self.marks[key] = value
             harness.eventually(lambda: put(members[0], key, value), SECONDS, "a write")
-            # Later writes must go to another page: a commit in progress would replace the damaged one.
+            # Later writes must go to another page: a commit in progress would replace the corrupted one.
             for _ in range(3):
                 harness.eventually(lambda: put(members[0], "filler", "x" * 4096), SECONDS, "a write")
             # A commit is complete when the next one has begun.
@@ -93,7 +93,7 @@ class Load:
                 if answer.status == 200:
                     self.acknowledged.append(key)
                 elif b"learner" in answer.body:
-                    # Clients do not repeat such a call.
+                    # Clients do not retry a call after this error.
                     self.wrong.append((member.name, key, answer.body))
                 for key in self.acknowledged[-1:]:
                     found = read(member, key)
@@ -120,7 +120,7 @@ def enable_auth(member):
 
 
 def damage(cluster, member, kind, is_running):
-    """Damages a member, and returns the seconds until the cluster is whole again."""
+    """Corrupts a member's data, and returns the seconds until all members have recovered."""
     number, repairs = member.id(), member.current_log().count(REPAIRED)
     if kind == "rollback":
         save(member)
@@ -149,7 +149,7 @@ def damage(cluster, member, kind, is_running):
 @pytest.mark.long
 def test_under_load(closing):
     seconds = float(os.environ.get("ETCD_SWIFT_DAMAGE_SECONDS", 0))
-    # A snapshot would make the damaged part of a log unnecessary.
+    # After a snapshot, the member would no longer need the corrupted part of its WAL.
     flags = ["--auto-repair-limit=1000", "--snapshot-count=1000000"]
     cluster = closing(Three(os.environ.get("ETCD_SWIFT_DAMAGE_PEERS", harness.OURS), flags)).start()
     load = closing(Load(cluster))
@@ -174,7 +174,7 @@ def test_beside_etcd(reference, closing):
     cluster = closing(Three(reference)).start()
     member = cluster.members[0]
     cluster.write_anywhere("/v2", "kept")
-    # The healed log cannot rebuild the database, so that one comes from etcd.
+    # The repaired WAL cannot rebuild the database, so the member fetches the database from etcd.
     for kind, is_running in [("log", True), ("database", False), ("log", False)]:
         damage(cluster, member, kind, is_running)
         assert member.value("/v2") == "kept"
@@ -239,8 +239,9 @@ def test_reports_and_limits(closing, tmp_path):
     assert os.listdir(f"{member.data_dir}/member/damaged") == ["1"]
 
 
-def test_rollback(closing):
-    """First the quorum would need the member, and then the leader remembers more. etcd: votes, and panics."""
+def test_older_copy_and_emptied_member(closing):
+    """A member that has lost entries waits: first while the quorum would need its vote, and then while the leader
+    remembers that it has acknowledged more. etcd votes in the first case, and panics in the second."""
     cluster = closing(Three()).start()
     member, witness, absent = cluster.members
     number = member.id()
@@ -276,7 +277,8 @@ def test_rollback(closing):
 
 @pytest.mark.long
 def test_beside_etcd_with_a_voter_down(closing):
-    """etcd 3.5.1 adds no member then. etcd: starts with the torn tail, and not with the changed record."""
+    """etcd 3.5.1 adds no member while a voter is down. In the place of our member, etcd starts with the torn tail, but
+    not with the corrupted record."""
     cluster = closing(releases.GO[1].cluster(5))
     member, peer, down = releases.OURS[2].run_by(cluster.members[0]), *cluster.members[1:3]
     cluster.start()
@@ -299,7 +301,7 @@ def test_beside_etcd_with_a_voter_down(closing):
 
 @pytest.mark.long
 def test_volume_is_mounted_while_the_member_waits(closing):
-    """etcd: panics until the volume is there."""
+    """The waiting member notices its volume without a restart. etcd panics until the volume is mounted."""
     cluster = closing(harness.Cluster(3)).start()
     member = cluster.followers()[0]
     keys = fill(member, 5)
@@ -315,7 +317,7 @@ def test_volume_is_mounted_while_the_member_waits(closing):
 
 
 @pytest.mark.long
-def test_two_damaged_members(closing):
+def test_two_corrupted_members(closing):
     cluster = closing(Three()).start()
     sound, *damaged = cluster.members
     for member in damaged:
@@ -328,7 +330,7 @@ def test_two_damaged_members(closing):
         wait_for_log(member, REPAIRED)
     cluster.assert_recovered()
 
-    # Both heal their logs while they run.
+    # Both members repair their WALs while they run.
     value = cluster.mark(*damaged)
     for member in damaged:
         flip(member, "log", value)
@@ -349,7 +351,7 @@ def test_two_damaged_members(closing):
 
 
 def test_all_databases_after_a_power_failure(closing):
-    """Each member rebuilds its database from its own log. etcd: none of them starts."""
+    """Each member rebuilds its database from its own WAL. With etcd, no member starts."""
     cluster = closing(Three()).start()
     cluster.mark(*cluster.members)
     for member in cluster.members:
@@ -359,8 +361,8 @@ def test_all_databases_after_a_power_failure(closing):
 
 
 def test_single_member(start, reference):
-    """It needs no person for its database or its log. etcd: serves the changed value; serves on with
-    the changed log, but does not start again."""
+    """A single member repairs its database and its WAL without an operator. etcd serves the corrupted value. With the
+    corrupted WAL, etcd keeps serving, but cannot restart."""
     member = start(flags=["--scrub-interval=200ms", "--emulated-version=3.4"])
     keys = fill(member, 40)
     member.terminate()
@@ -380,8 +382,8 @@ def test_single_member(start, reference):
 @pytest.mark.parametrize("data, records", [(b"\xff" * 4096, 0), (CHANCE.randbytes(4096), 0), (bytes(4096), 12)],
                          ids=["ones", "random", "lost records"])
 @pytest.mark.long_except("random", "lost records")
-def test_end_of_every_log(closing, data, records):
-    """After a power failure of all machines. etcd: starts with all keys."""
+def test_corrupted_end_of_every_wal(closing, data, records):
+    """All machines have had a power failure. The members start with all keys, as etcd does."""
     cluster = closing(harness.Cluster(3)).start()
     cluster.write_anywhere("/v2", "kept")
     keys = fill(cluster.members[0], 40)
@@ -404,8 +406,8 @@ def test_end_of_every_log(closing, data, records):
 
 
 @pytest.mark.long
-def test_short_log_without_peers(start):
-    """etcd: starts with all keys, and then loses the first writes that it acknowledges."""
+def test_short_wal_without_peers(start):
+    """The member exits with advice. etcd starts with all keys, but loses the first writes that it acknowledges."""
     member = start()
     keys, number = fill(member, 40), member.id()
     member.terminate()
@@ -421,7 +423,7 @@ def test_short_log_without_peers(start):
 @pytest.mark.parametrize("restarted_by", ["itself", "a supervisor"])
 @pytest.mark.long_except("itself")
 def test_force_new_cluster_is_still_set(closing, restarted_by):
-    """A restart for a repair removes no member. etcd: does not restart, and serves the changed value."""
+    """A restart for a repair removes no member. etcd does not restart, and serves the corrupted value."""
     cluster = closing(Three())
     survivor, joined = cluster.members[:2]
     survivor.initial_cluster = f"{survivor.name}={survivor.peer}"
@@ -438,8 +440,9 @@ def test_force_new_cluster_is_still_set(closing, restarted_by):
     assert_recovered([survivor, joined], cluster.marks, only="mark/")
 
 
-def test_users_without_a_login(closing):
-    """As in a cluster that comes from etcd. etcd: serves on, and does not start with the changed log."""
+def test_authentication_without_join_credentials(closing):
+    """The members have no credentials, as after a migration. etcd keeps serving, but cannot restart with
+    the corrupted WAL."""
     cluster = closing(Three(flags=["--bcrypt-cost=4"])).start()
     member, peer, _ = cluster.members
     values = [cluster.mark(member), cluster.mark(member)]
@@ -472,7 +475,7 @@ def test_users_without_a_login(closing):
 
 @pytest.fixture
 def from_etcd(closing, start, reference, tmp_path):
-    """A stopped cluster that etcd has run since a restore. A value has changed in the database of the
+    """Returns a stopped cluster that etcd has run since a restore. A value has changed in the database of the
     first member, where no checksum covers it."""
     source = start(binary=reference)
     keys = fill(source, 5)
@@ -489,7 +492,8 @@ def from_etcd(closing, start, reference, tmp_path):
 
 
 def test_outvoted_member(from_etcd):
-    """It is reported, and the operator chooses. etcd: serves the changed value in silence."""
+    """The data inconsistency is reported, and the operator resolves it. etcd serves the wrong value
+    without a warning."""
     cluster, keys = from_etcd
     outvoted, peer, _ = cluster.members
     for member in cluster.members:
@@ -517,7 +521,7 @@ def test_outvoted_member(from_etcd):
 @pytest.mark.long
 @pytest.mark.parametrize("is_right_one_down", [False, True])
 def test_sources_that_disagree(from_etcd, is_right_one_down):
-    """The third member has lost its database. etcd: it panics, and the second keeps the right value."""
+    """The third member has lost its database. With etcd, it panics, and the second member keeps the right value."""
     cluster, keys = from_etcd
     wrong, right, third = cluster.members
     paths(third, "database")[0].unlink()

@@ -1,5 +1,4 @@
-"""Stopping and starting: nothing is lost, neither by us nor when we take over a data directory that
-etcd 3.4 wrote."""
+"""No data is lost in a restart, or in the migration of a data directory that etcd 3.4 has written."""
 
 import os
 import shutil
@@ -12,7 +11,7 @@ import harness
 from damage import FilledCluster, fill
 from recovery import assert_recovered
 
-# Small, so that snapshots and log segments take part.
+# A small count, so that a restart reads both a snapshot and the WAL.
 SNAPSHOT_FLAGS = ["--snapshot-count", "100"]
 
 
@@ -24,7 +23,7 @@ def stop(member, how):
 
 
 def filled(member, writes=0):
-    """Odd content, optionally many more writes, and the key with a short TTL gone."""
+    """Writes unusual keys and `writes` further ones, waits for the short TTL, and returns the visible state."""
     content.fill(member.address)
     if writes:
         content.bulk(member.address, "/bulk", writes)
@@ -97,7 +96,7 @@ def test_ttl_goes_on_while_down(start):
 
 
 @pytest.mark.parametrize("is_link", [False, True])
-def test_separate_log_directory(start, tmp_path, is_link):
+def test_separate_wal_directory(start, tmp_path, is_link):
     wal = disk = tmp_path / "wal"
     if is_link:
         disk = tmp_path / "disk"
@@ -115,7 +114,7 @@ def test_separate_log_directory(start, tmp_path, is_link):
 
 @pytest.mark.smoke
 def test_modes_of_files(start):
-    """Secrets live here: nobody else may look."""
+    """The data directory contains secrets, so only its owner may read it."""
     member = start()
     assert os.stat(member.data_dir).st_mode & 0o777 == 0o700
     wal = os.path.join(member.data_dir, "member", "wal")
@@ -125,8 +124,8 @@ def test_modes_of_files(start):
 
 
 @pytest.mark.smoke
-def test_two_on_one_directory(start):
-    """The second one must not touch the log of the first."""
+def test_two_processes_on_one_data_directory(start):
+    """The second process must not touch the WAL of the first."""
     member = start()
     second = harness.Member("second", directory=member.directory)
     second.log_path += "-second"
@@ -146,8 +145,8 @@ def test_two_on_one_directory(start):
 @pytest.mark.parametrize("flags", [[], SNAPSHOT_FLAGS], ids=["log", "snapshot"])
 @pytest.mark.parametrize("how", ["kill", "term"])
 @pytest.mark.long_except("kill-snapshot", "term-log")
-def test_takes_over_from_etcd(reference, start, how, flags):
-    """A directory written by etcd 3.4 with the v2 API, killed or stopped cleanly."""
+def test_migrates_a_member_from_etcd(reference, start, how, flags):
+    """etcd 3.4 has written the data directory with the v2 API, and was killed or stopped cleanly."""
     member = start(binary=reference, flags=flags)
     keys = fill(member, 2)
     before = filled(member, 350 if flags else 0)
@@ -164,9 +163,8 @@ def test_takes_over_from_etcd(reference, start, how, flags):
     assert content.picture(member) == after
 
 
-def test_takes_over_a_cluster(reference):
-    """Three members of etcd 3.4, replaced one after the other on their own directories. The cluster
-    serves all the time."""
+def test_migrates_a_cluster(reference):
+    """Three members of etcd 3.4 are migrated in place, one after the other. The cluster keeps serving."""
     with FilledCluster(3, [reference] * 3) as cluster:
         content.fill(cluster.members[0].address)
         for member in cluster.members:
@@ -182,7 +180,7 @@ def test_takes_over_a_cluster(reference):
 
 
 def test_copied_directory(start, tmp_path):
-    """A copy of a running member's directory starts: what a file-system snapshot gives."""
+    """A member starts from a copy of a running member's data directory, as from a file system snapshot."""
     member = start()
     keys = fill(member, 2)
     before = filled(member)

@@ -1,5 +1,5 @@
 """A rolling restart under load: no watch ends, no event is missing, no lease or lock is lost, and every
-error is one after which clients try again. More of it by hand: python3 rolling.py 10"""
+error is one after which clients retry. For a longer run: python3 rolling.py 10"""
 
 import pytest
 

@@ -63,7 +63,7 @@ def test_second_restore_one_member_at_a_time(closing, start, tmp_path, place_of_
 
 @pytest.mark.parametrize("program", ["ours", "etcd"])
 def test_new_process_before_the_old_one_ends(closing, start, reference, program):
-    """As with two containers, the ports do not collide."""
+    """The two processes have different ports, as in two containers."""
     old = start(binary=reference if program == "etcd" else harness.OURS)
     new = closing(harness.Member(old.name, peer=old.peer))
     new.data_dir = old.data_dir
@@ -90,7 +90,7 @@ def test_waiting_etcd_stays_out_of_the_wal(closing, start, reference):
 
 
 def test_recover_beside_a_member_without_open_files(closing):
-    """The same lock keeps a waiting member from starting in the middle of the command."""
+    """The lock of the data directory also keeps a waiting member from starting in the middle of the command."""
     member = closing(harness.Cluster(flags=["--initial-cluster-state=auto"])).members[0]
     wait_for_log(member.start(), '"situation":"no-majority"')
     for source in ("log", "database", "peers"):

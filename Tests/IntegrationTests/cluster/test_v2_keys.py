@@ -15,7 +15,7 @@ pytestmark = pytest.mark.skipif(
 
 
 def changed(member, value):
-    """Whether the member accepts a write."""
+    """Returns whether the member accepts a write."""
     return member.put("/x", value).status in (200, 201)
 
 
@@ -34,7 +34,7 @@ def gauge(member):
 
 
 def replace(member, release):
-    """Continues the member's directory with another program."""
+    """Restarts the member on its data directory with another program."""
     member.terminate()
     return release.run_by(member).start().wait_ready()
 
@@ -63,7 +63,7 @@ def test_read_only_beside_etcd():
 
 
 def test_unused_keys_leave_no_trace():
-    """The tools of etcd read our log: it begins with etcd's bytes, and has no entry of ours."""
+    """etcd's tools can read our WAL: it begins with the same entry as etcd's, and has no entry specific to us."""
     with harness.Cluster(2, [PROGRAM.etcd, ETCD.etcd]) as cluster:
         ours = cluster.members[0]
         harness.eventually(lambda: gauge(ours) == ["0"], 20, "read-only v2 keys")
@@ -88,7 +88,7 @@ def test_snapshot_of_etcd():
         first, second = cluster.members
         first.put("/kept", "1")
         late = ETCD.join(cluster, "late")
-        # etcd 3.7 keeps so many entries for slow followers.
+        # etcd 3.7 then keeps only five entries for slow followers.
         late.flags = ["--snapshot-count", "20", "--snapshot-catchup-entries", "5"]
         late.start().wait_ready()
         reason(first)
@@ -109,7 +109,7 @@ def test_snapshot_of_etcd():
 
 
 def test_upgrade_and_etcd():
-    """Keys written by etcd 3.5 survive the way to our program, next to which etcd 3.7 then runs."""
+    """Keys that etcd 3.5 has written survive the migration, and a member of etcd 3.7 that joins afterwards."""
     old = GO[1]
     if not old.available:
         pytest.skip("needs the program of etcd 3.5")

@@ -170,7 +170,7 @@ def copy_of(member, name):
 
 @case("locked")
 def locked(scene):
-    """As with two containers, the ports do not collide."""
+    """The two processes have different ports, as in two containers."""
     old = scene.fixture("start")()
     member = scene.closing(harness.Member(old.name, peer=old.peer))
     member.data_dir, member.flags = old.data_dir, [f"--listen-peer-urls=http://127.0.0.1:{harness.free_port()}"]

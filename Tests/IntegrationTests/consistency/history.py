@@ -118,7 +118,7 @@ class Acquisition(NamedTuple):
 @dataclasses.dataclass
 class Lease:
     ttl: int
-    # When the acknowledged grant and the acknowledged renewals were sent.
+    # When the acknowledged grant and the acknowledged keep-alives were sent.
     renewals: list = dataclasses.field(default_factory=list)
     # When a response said that the lease does not exist.
     missed: float = math.inf
@@ -151,7 +151,7 @@ class History:
         self.states = {revision: state or {}}
         self.inherited = list(indefinite)
         self.requests = []
-        # The deliveries of the watcher that records all revisions, and those of the others.
+        # The deliveries of the watcher that records all revisions, and those of the other watchers.
         self.recorded, self.deliveries = [], []
         self.compacted, self.acquisitions = [], []
         self.leases = {}

@@ -152,8 +152,8 @@ class Nemesis:
             step()
 
     def change(self, is_done, method, **fields):
-        """Repeats a request until every member lists its effect. `is_done` gets the listed members
-        by their peer URLs. Returns those."""
+        """Retries a request until every member lists its effect. `is_done` receives the listed members by their peer
+        URLs, and this method returns them."""
         def listed(member):
             answer = self.call(member, "MemberList")
             return answer.ok and {each.peerURLs[0]: each for each in answer.members}

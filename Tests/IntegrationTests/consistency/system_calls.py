@@ -1,4 +1,4 @@
-"""Reads what strace has recorded of a member, and checks the order of its writes, syncs, renames and
+"""Reads what strace has recorded of a member, and checks the order of its writes, fsyncs, renames and
 messages (Ordering.md, *what reaches the disk first*).
 
 A call has the lines of its beginning and its end. strace prints an end before the thread continues,
@@ -19,14 +19,14 @@ SYNCS = ("fdatasync", "fsync")
 NAMES = ("rename", "renameat", "renameat2", "mkdir", "mkdirat")
 # Values of the test, by which a response is matched with its entry.
 MARKER = re.compile(rb"marker-\d+-")
-# The types of log records and of Raft messages.
+# The types of WAL records and of Raft messages.
 ENTRY, HARD_STATE, SNAPSHOT = 2, 3, 5
 APPEND_RESPONSE, VOTE_RESPONSE = 4, 6
 BOLT_MAGIC = struct.pack("<I", 0xED0CDAED)
 
 
 def tracer(path):
-    """Returns the words before a program that trace it. Slow syncs make a missing wait visible."""
+    """Returns a command prefix that traces a program. It delays each fsync, so that a missing wait is visible."""
     # Not every architecture has all of these calls.
     calls = ",".join(f"?{name}" for name in WRITES + SYNCS + NAMES)
     return strace("-y", "--seccomp-bpf", "-s", "16384", "-e", f"trace={calls}",
@@ -95,7 +95,7 @@ def fields_of(data):
 
 
 def records_of(call):
-    """Yields the type and the fields of each log record in a write."""
+    """Yields the type and the fields of each WAL record in a write."""
     data = call.data if call.name == "write" and "/wal/" in call.path else b""
     while len(data) > 8 and (size := int.from_bytes(data[:7], "little")):
         record = fields_of(data[8:8 + size])
@@ -183,7 +183,7 @@ class Trace:
             self._require(f"{kind}: name before use", self._durable(call) < use, call)
 
     def _check_directories(self):
-        """The log is used as soon as the first record is appended to it."""
+        """The WAL is used as soon as the first record is appended to it."""
         use = next(call for call, _, _ in self.records if call.path.endswith(".wal"))
         for call in self.calls:
             if call.name == "mkdir" and f"{self.data_dir}/member/wal/".startswith(f"{call.path}/"):

@@ -1,4 +1,4 @@
-"""Many connections read, list, write, watch, log in and compact at once, on three members with many threads.
+"""Many connections read, list, write, watch, authenticate and compact at once, on three members with many threads.
 
 scripts/threads.sh runs this with a program that has the thread sanitizer. That program is very slow, so the load
 has no faults, and lasts until every kind of client has had its rounds, and for ETCD_SWIFT_LOAD_SECONDS."""
@@ -23,7 +23,7 @@ ROUNDS = 10
 # A list is long enough to leave its event loop.
 LISTED_KEYS, VALUE_BYTES = 1200, 1000
 HOT_KEYS = [f"hot/{number}" for number in range(8)]
-# What the client of etcd repeats: a member was too slow, or the users have changed during the call.
+# The errors that etcd's client retries: a member was too slow, or the users have changed during the call.
 TRANSIENT = ("request timed out", "leader changed", "no leader", "too many requests", "revision of auth store is old")
 
 
@@ -148,7 +148,7 @@ def load(members):
     rounds, stopping = [0] * len(clients), threading.Event()
 
     def repeat(number, kind, pause):
-        # Most connections go to one member, so that its event loops meet.
+        # Most connections go to one member, so that its event loops contend with each other.
         member = members[number % len(members) if number % 2 else 0]
         with contextlib.closing(Session(member, number)) as session:
             while not stopping.wait(pause):

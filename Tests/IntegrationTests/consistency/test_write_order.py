@@ -53,7 +53,7 @@ def alone(member, client, _):
     write(client, range(15))
     succeed(client, "Defragment")
     for _ in range(SEGMENT_MEGABYTES + 1):
-        # The comparison fills the log, and leaves the database small.
+        # The comparison fills the WAL, and leaves the database small.
         succeed(client, "Txn", compare=[{"key": "key", "target": "VALUE", "value": bytes(10**6)}],
                 failure=[{"request_put": {"key": "other"}}])
     write(client, range(15, 30))
@@ -112,13 +112,13 @@ def test_order(traced):
 
 @pytest.mark.parametrize("name, rules", [("fdatasync", NEED_FDATASYNC), ("fsync", NEED_FSYNC)],
                          ids=["fdatasync", "fsync"])
-def test_missing_sync_is_noticed(traced, name, rules):
+def test_missing_fsync_is_noticed(traced, name, rules):
     role, calls, check = traced
     assert set(rules[role]) <= set(check([call for call in calls if call.name != name]).broken)
 
 
-def test_sync_that_is_not_awaited_is_noticed(traced):
-    """Each sync begins in time, but ends with the trace."""
+def test_fsync_that_is_not_awaited_is_noticed(traced):
+    """Each fsync begins in time, but ends with the trace."""
     role, calls, check = traced
     late = [dataclasses.replace(call, ended=calls[-1].ended) if call.name == "fdatasync" else call
             for call in calls]

@@ -36,7 +36,7 @@ OPERATIONS = [
 if not harness.TESTING_REFERENCE:
     OPERATIONS.append("progress notification")
 
-# Values and lease ids, which must not repeat in a later round.
+# Values and lease IDs, which must not repeat in a later round.
 numbers = itertools.count(1)
 
 
@@ -115,7 +115,7 @@ class Workload(contextlib.ExitStack):
             self.counts[kind] += number
 
     def until(self, condition, what):
-        """Waits for a condition. Fails at once if a client has."""
+        """Waits for a condition. Fails at once if a client has failed."""
         def is_met():
             for client in self.running + self.watchers:
                 if client.done() and client.exception():
@@ -288,7 +288,7 @@ class Workload(contextlib.ExitStack):
         return not response.canceled
 
     def grant(self, member, ttl):
-        """Returns the id of a new lease, or None."""
+        """Returns the ID of a new lease, or None."""
         lease, sent = next(numbers), time.monotonic()
         if not self.call(member, "LeaseGrant", ID=lease, TTL=ttl).ok:
             return None

@@ -1,4 +1,4 @@
-"""One line of a request table: what is sent, and how strictly the answers are compared."""
+"""One line of a request table: what is sent, and how strictly the responses are compared."""
 
 import dataclasses
 import urllib.parse
@@ -32,7 +32,7 @@ class Case:
 
 
 def keys(path, query=""):
-    """The target of a key; `path` may carry its own query."""
+    """Returns the target of a key; `path` may carry its own query."""
     return "/v2/keys" + path + query
 
 
@@ -55,7 +55,7 @@ def write(method, path, query, form, headers, more):
 
 
 def put(path, form=(), query="", headers=(), **more):
-    """A PUT with a form body; `form` is text or a dict."""
+    """Returns a PUT with a form body; `form` is text or a dict."""
     return write("PUT", path, query, form or "", list(headers), more)
 
 
@@ -64,13 +64,13 @@ def post(path, form=(), query="", headers=(), **more):
 
 
 def typed(method, target, content_type, body, **more):
-    """A request with a body of any content type (None: no such header)."""
+    """Returns a request with a body of any content type (None: no such header)."""
     headers = [] if content_type is None else [("Content-Type", content_type)]
     return Case(method, target, headers, body, **more)
 
 
 def multipart(fields, boundary="boundary7"):
-    """Content type and body of a multipart form."""
+    """Returns content type and body of a multipart form."""
     parts = [f'--{boundary}\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n'
              for name, value in fields.items()]
     return f"multipart/form-data; boundary={boundary}", "".join(

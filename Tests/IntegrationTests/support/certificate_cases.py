@@ -39,7 +39,7 @@ class Table:
 
     def leaf(self, title, extensions=(LOCAL,), signer=None, key="leaf", subject=None, rest=(),
              host="127.0.0.1", **fields):
-        """Adds a certificate that `signer` (the plain root) has signed; `rest` is sent behind it."""
+        """Adds a certificate signed by `signer`, or by the default root CA. `rest` follows it in the chain."""
         made = Certificate(subject or title, self.keys[key], signer or self.root, extensions, **fields)
         self.add(title, made, *rest, host=host)
         return made
@@ -156,7 +156,7 @@ class Table:
         self.leaf("constraints on a leaf", [LOCAL, constraints([dns("a.test")])])
 
     def authorities(self):
-        """Roots, each in the bundle, with a leaf below."""
+        """Adds root CAs to the bundle, each with a leaf certificate."""
         for title, extensions, fields in [
                 ("expired", AUTHORITY, {"end": utc(2021)}),
                 ("not valid yet", AUTHORITY, {"begin": utc(2049)}),
@@ -264,7 +264,7 @@ class Table:
         self.leaf("a loop", signer=one, rest=[one, two])
 
     def limits(self):
-        """Name constraints of an authority between."""
+        """Adds intermediate CAs with name constraints."""
         private = [address(10, 0, 0, 0, 255, 0, 0, 0)]
         local = [address(127, 0, 0, 0, 255, 0, 0, 0)]
         for title, limit in [
@@ -312,7 +312,7 @@ class Table:
 
 
 def odd_authorities(table):
-    """Certificates with which a member starts or does not when they are in its bundle."""
+    """Returns unusual CA certificates, to test whether a member starts with them in its bundle."""
     def made(subject="odd", extensions=(), key="ca", **fields):
         return Certificate(subject, table.keys[key], extensions=[*AUTHORITY, *extensions], **fields)
 

@@ -149,7 +149,7 @@ def algorithm(signature):
 
 
 class Key:
-    """A private key; `words` are those of `openssl genpkey`."""
+    """A private key. `words` are the arguments of `openssl genpkey`."""
 
     def __init__(self, signature, *words):
         self.signature = signature
@@ -191,8 +191,8 @@ def rsa(size, exponent=65537):
 # MARK: certificates
 
 class Certificate:
-    """`signer` is the certificate of the authority, `None` for one that signs itself. `fields`
-    replaces parts of it by other bytes."""
+    """A certificate. `signer` is the certificate of its CA, or None if it is self-signed. `fields` replaces parts of it
+    with other bytes."""
 
     serials = 1000
 

@@ -1,5 +1,5 @@
-"""Shows a table of certificates to a member, as a client of its ports and as the members that it
-dials, and tells which of them it accepts. EtcdNetTests/testdata/certificates.json holds the table."""
+"""Presents a table of certificates to a member, both as its clients and as the peers that it dials, and reports which
+certificates it accepts. The table is in EtcdNetTests/testdata/certificates.json."""
 
 import concurrent.futures
 import json
@@ -17,7 +17,7 @@ SECONDS = 30
 
 
 def pem(chain, key=""):
-    """`chain` in base64."""
+    """Returns the PEM text for a chain of base64-encoded certificates, followed by the key."""
     blocks = [f"-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n" for text in chain]
     return "".join(blocks) + key
 
@@ -39,7 +39,7 @@ def context(purpose, pem, version=None):
 
 
 def ask(url, text, version):
-    """The own port, and whether a client with this certificate is answered."""
+    """Returns the client's local port, and whether the member serves a client with this certificate."""
     with socket.create_connection(harness.address_of(url), timeout=SECONDS) as wire:
         port = wire.getsockname()[1]
         try:
@@ -51,7 +51,7 @@ def ask(url, text, version):
 
 
 class DialledServer:
-    """A port that shows one certificate and notes whether whoever dials it sends a request."""
+    """A server that presents one certificate, and records whether the member that dials it sends a request."""
 
     def __init__(self, pem):
         self.context = context(ssl.PROTOCOL_TLS_SERVER, pem)
@@ -73,7 +73,7 @@ class DialledServer:
                     if secure.recv(1):
                         self.accepted = True
             except ssl.SSLError as error:
-                # Without an alert the other side has only gone.
+                # Only a TLS alert is a rejection. Without one, the member has merely disconnected.
                 if "ALERT" in str(error):
                     self.accepted = False
             except OSError:
@@ -87,7 +87,7 @@ class DialledServer:
 
 
 class Shown:
-    """The certificates of a table, shown to `binary` all at once."""
+    """Presents all certificates of a table to members that run `binary`."""
 
     def __init__(self, table, binary, directory, environment=None):
         self.cases = {title: (pem(case["chain"], table["keys"][case["key"]]), case["host"])
@@ -104,8 +104,8 @@ class Shown:
                                              peer_flags=flags[4:], environment=environment))
 
     def verdicts(self, dialled=None):
-        """Whether each certificate is accepted, by title and port. TLS 1.3 is spoken to clients' ports,
-        1.2 to members'. `dialled` names those to wait for."""
+        """Returns whether each certificate is accepted, by title and port. The client port is tested with TLS 1.3, and
+        the peer port with TLS 1.2. `dialled` names the servers that the member must have dialled."""
         servers = {title: DialledServer(text) for title, (text, _) in self.cases.items()}
         alone, crowded = self.members
         crowded.initial_cluster += "".join(
@@ -139,7 +139,7 @@ class Shown:
                 server.close()
 
     def reasons(self):
-        """Why certificates were rejected, by title and port, from the log."""
+        """Returns why certificates were rejected, by title and port, from the log."""
         found = {}
         for line in self.members[0].log().splitlines():
             if "rejected connection" in line:

@@ -1,4 +1,4 @@
-"""Kills members at random under load and holds every answer against what was acknowledged before.
+"""Kills members at random under load and checks every response against what was acknowledged before.
 Used by test_chaos.py; by hand: ETCD_SWIFT_BINARY=... python3 chaos.py 50
 
 Each writer counts upwards in a key that nobody else writes. A write whose outcome is unknown (an
@@ -18,8 +18,7 @@ import rawhttp
 
 WRITERS = 4
 READERS = 3
-# Short: a write that hangs in a leaderless moment is tried again soon, so that recovery is measured
-# finely.
+# A short timeout, so that a client soon retries while there is no leader, and the recovery time is precise.
 REQUEST_SECONDS = 0.4
 # The requirement with default timeouts, and what two slow shared cores may add.
 RECOVERY_SECONDS = 3.0
@@ -29,7 +28,7 @@ REFERENCE_SLACK_SECONDS = 8.0
 
 
 class Ledger:
-    """What is known about every key; one lock, held for moments only."""
+    """The known bounds of every key. One lock protects them, and is held only briefly."""
 
     def __init__(self):
         self.lock = threading.Lock()
@@ -39,7 +38,7 @@ class Ledger:
         self.acknowledged = 0
         self.reads = 0
         self.failures = 0
-        # When the last write began that was acknowledged.
+        # The start time of the latest acknowledged write.
         self.last_start = 0.0
 
     def sending(self, key, value):
@@ -120,7 +119,7 @@ class Chaos:
                 self.ledger.read(key, floor, value, f"quorum read at {member.name}")
 
     def value_of(self, member, key):
-        """The value of a quorum read, 0 for no key, None for no answer."""
+        """Returns the value of a quorum read, 0 for no key, None for no response."""
         answer = rawhttp.request(member.address, "GET", member.key(key) + "?quorum=true",
                                  timeout=self.request_seconds)
         if answer.status == 200:
@@ -130,9 +129,9 @@ class Chaos:
         return None
 
     def round(self):
-        """Kill one, wait until the others write again, bring it back."""
+        """Kills a member, waits until its peers accept writes again, and restarts it."""
         leader = self.cluster.leader()
-        # Every second time the leader: that is what hurts.
+        # The leader is chosen at least half of the time, because its failure is the hardest case.
         victim = leader if self.random.random() < 0.5 else self.random.choice(self.cluster.members)
         was_leader = victim is leader
         victim.kill()
@@ -162,7 +161,7 @@ class Chaos:
         self.audit()
 
     def audit(self):
-        """Every key on every member, after everything is quiet."""
+        """Checks every key on every member, after the load has ended."""
         for member in self.cluster.members:
             for key, floor in list(self.ledger.floor.items()):
                 value = harness.eventually(

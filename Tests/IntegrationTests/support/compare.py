@@ -1,12 +1,12 @@
-"""Two answers to one request, compared as a client sees them: status line, header names, values and
+"""Two responses to one request, compared as a client sees them: status line, header names, values and
 order, body bytes. Only what depends on time or on the process is normalised."""
 
 import difflib
 import json
 import re
 
-# Go sends longer bodies in chunks unless the handler says how long they are. How a body is framed is
-# between two neighbours on the wire; both forms mean the same.
+# Go sends longer bodies in chunks unless the handler sets their length. The framing is hop-by-hop, so both forms are
+# equivalent.
 GO_BUFFER_BYTES = 2048
 # The largest difference of a remaining TTL between two servers asked one after the other.
 TTL_SLACK_SECONDS = 2
@@ -39,12 +39,12 @@ class Drift:
         return index
 
     def learn(self, theirs, ours):
-        """Looks at the store indexes of two answers; 0 says nothing."""
+        """Records the difference between the store indexes of two responses. An index of 0 is ignored."""
         if 0 not in (theirs, ours) and self.corrected(ours) != theirs:
             self.steps.append((ours, ours - theirs))
 
     def correct(self, answer):
-        """Shifts the indexes of an answer of ours, in place."""
+        """Shifts the indexes of a response of ours, in place."""
         answer.headers = [
             (name, str(self.corrected(int(value))) if name == "X-Etcd-Index" else value)
             for name, value in answer.headers]
@@ -58,7 +58,7 @@ class Drift:
 
 
 def body_of(response, other, ordered):
-    """The body without times; a listing whose order is unspecified is sorted."""
+    """Returns the body without times; a listing whose order is unspecified is sorted."""
     body = response.body
     for pattern, text in TIMES:
         body = pattern.sub(text, body)
@@ -72,7 +72,7 @@ def body_of(response, other, ordered):
 
 
 def sort_nodes(body):
-    """The same bytes with every `nodes` list in the order of its keys."""
+    """Returns the same bytes with every `nodes` list in the order of its keys."""
     try:
         tree = json.loads(body.replace(b'"ttl":TTL', b'"ttl":"TTL"'))
     except ValueError:
@@ -104,7 +104,7 @@ def header_lines(response, timed):
 
 
 def lines_of(response, other, ordered=False):
-    """What is compared, as lines that make a readable difference."""
+    """Returns the compared parts of a response as lines, which give a readable diff."""
     body = body_of(response, other, ordered)
     timed = any(word in body for word in (b'"TIME"', b'"DURATION"'))
     shown = body.decode("utf-8", "backslashreplace").splitlines(keepends=True)
@@ -132,7 +132,7 @@ def shape_lines(response):
 
 
 def difference(reference, ours, ordered=False, strict="exact"):
-    """Lines of a diff, - what the reference says and + what we say; empty when equal."""
+    """Returns the lines of a diff, with - for the reference and + for ours. It is empty for equal responses."""
     if strict == "shape":
         one, two = shape_lines(reference), shape_lines(ours)
     else:

@@ -63,7 +63,7 @@ def log_in(page, name, password):
 
 
 def enable_users(member):
-    """The user root, with the password `r`."""
+    """Enables authentication, with the user root and the password `r`."""
     for path, fields in [("user/add", {"name": "root", "password": "r"}),
                          ("user/grant", {"user": "root", "role": "root"}), ("enable", {})]:
         assert member.gateway("auth/" + path, **fields).status == 200
@@ -81,6 +81,6 @@ def replace_text(page, old, new):
 
 
 def save(page):
-    """Passes the difference that the editor shows first."""
+    """Confirms the diff that the editor shows first, and saves the value."""
     page.evaluate("document.querySelector('dialog .primary').click()")
     page.click("Save")

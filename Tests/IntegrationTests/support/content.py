@@ -1,4 +1,4 @@
-"""Fills a member with odd content: every action, directories, hidden keys, TTLs, texts that hurt.
+"""Fills a member with unusual v2 content: every action, directories, hidden keys, TTLs, special characters.
 Used by the tests of restarts and by scripts/golden.sh: python3 content.py http://127.0.0.1:2379"""
 
 import contextlib
@@ -25,7 +25,7 @@ ODD_KEYS = [
 
 
 def operations():
-    """(method, key, form or None, query) in a fixed order."""
+    """Yields the method, the key, the form or None, and the query of each request, in a fixed order."""
     for number, text in enumerate(ODD_TEXTS):
         yield "PUT", f"/texts/{number:02}", {"value": text}, ""
     for key in ODD_KEYS:
@@ -67,7 +67,7 @@ def fill(address, count=None):
 
 
 def bulk(address, prefix, count, value="v"):
-    """`count` writes, several at a time, so that they share their syncs."""
+    """Makes `count` writes, several at a time, so that they share their fsyncs."""
     with contextlib.ExitStack() as stack:
         wires = [stack.enter_context(rawhttp.Wire(address, 60)) for _ in range(AT_ONCE)]
         for first in range(0, count, AT_ONCE):
@@ -81,8 +81,8 @@ def bulk(address, prefix, count, value="v"):
 
 
 def picture(member):
-    """Everything a client can see: the tree with all indexes and absolute deadlines, hidden keys.
-    Not the store's index: a member that starts publishes itself again, which counts."""
+    """Returns all that a v2 client can see: the tree with its indexes and expiration times, and the hidden keys. The
+    store's index is left out, because it rises when a restarted member publishes its attributes."""
     def without_ttl(node):
         node.pop("ttl", None)
         for child in node.get("nodes", []):

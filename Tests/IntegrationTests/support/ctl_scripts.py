@@ -78,7 +78,7 @@ def commands(text):
     return found
 
 def at(last, words):
-    """The words with revisions, where `last` is the newest one."""
+    """Replaces the placeholders REV1, REV2 and so on in the arguments. REV1 is the revision `last`."""
     return [re.sub(r"^REV(\d)$", lambda number: str(last - 1 + int(number[1])), word)
             for word in words]
 
@@ -101,7 +101,7 @@ WATCHES = [
 
 
 def watch(side, tool):
-    """History, so that nothing depends on when the watch arrives."""
+    """Watches past revisions, so that the output does not depend on when the watch is created."""
     outputs = []
     with Client(side.members[0].client) as client:
         last = client.get("none").header.revision
@@ -127,7 +127,7 @@ def watch(side, tool):
 
 
 def lock_and_elect(side, tool):
-    """A lock around a command; a lock that waits for another; an election won and listened to."""
+    """Runs a command under a lock, waits for a held lock, and wins an election that a listener observes."""
     outputs = []
     lease = re.compile(r"/[0-9a-f]{8,16}")
 
@@ -154,12 +154,12 @@ def lock_and_elect(side, tool):
 
 
 def keep_alive(side, tool):
-    """A lease kept alive beyond its time, until it is revoked."""
+    """Keeps a lease alive beyond its TTL, and then revokes it."""
     side.run(tool, "lease", "grant", "2")
     process = side.start(tool, "lease", "keep-alive", "LEASE0")
     outputs = side.tidy("".join(read_lines(process, 4)))
     side.run(tool, "lease", "revoke", "LEASE0")
-    # The number of renewals until then depends on the machine.
+    # The number of keep-alives until then depends on the machine.
     outputs += [line for line in side.tidy(process.stdout.read()) if "keepalived" not in line]
     outputs += [process.wait(harness.READY_SECONDS)]
     process.stdout.close()

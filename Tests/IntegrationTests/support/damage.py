@@ -1,4 +1,4 @@
-"""Damage to data directories, and what operators do to them by mistake."""
+"""Corrupts data directories, and imitates the mistakes that operators make with them."""
 
 import base64
 import json
@@ -26,7 +26,7 @@ def put(member, key, value):
 
 
 def read(member, prefix, **fields):
-    """The keys with this prefix; None if the member refuses."""
+    """Returns the keys with this prefix; None if the member refuses."""
     answer = member.gateway("kv/range", key=encoded(prefix), range_end=encoded(prefix + "~"), **fields)
     if answer.status != 200:
         return None
@@ -60,7 +60,7 @@ def destroy_database(member):
 
 
 def overwrite_log_end(member, data, records=0):
-    """Writes the data after the last record of the log, or over so many of its last records."""
+    """Writes the data after the last record of the WAL, or over its last `records` records."""
     with open(paths(member, "log")[-1], "r+b") as file:
         content, offsets = file.read(16 << 20), [0]
         while word := struct.unpack_from("<Q", content, offsets[-1])[0]:
@@ -90,13 +90,13 @@ def restore(member, backup, *flags):
 
 
 def wait_for_log(member, text, count=1):
-    """Waits until the member's last process has logged the text so many times."""
+    """Waits until the member's last process has logged the text `count` times."""
     harness.eventually(lambda: member.current_log().count(text) >= count or not member.alive(), SECONDS, text, 0.2)
     assert member.current_log().count(text) >= count, member.log_tail()
 
 
 def fill(member, count, prefix="key"):
-    """Writes so many keys, and returns them."""
+    """Writes `count` keys, and returns them."""
     keys = {f"{prefix}{number}": f"value-{number}-" for number in range(count)}
     for key, value in keys.items():
         harness.eventually(lambda: put(member, key, value), SECONDS, "a write")

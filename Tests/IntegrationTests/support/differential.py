@@ -56,7 +56,7 @@ class Outcome:
     views: dict
     lost: dict
     # The changes of steps before and after which the members agreed, unless a rolling restore was meant to undo
-    # them. Where the others are depends on chance.
+    # them. Which members have the other changes depends on chance.
     agreed: set
     # The role of each member; None unless those that serve agree on the members and on the keys.
     roles: dict | None
@@ -66,7 +66,7 @@ class Outcome:
     faults: set
 
     def shortcomings(self, other, may_lose):
-        """In which ways this outcome is worse than the other one."""
+        """Returns in which ways this outcome is worse than the other one."""
         found = ["the command fails"] * (other.succeeded and not self.succeeded)
         found += [f"{name} does not serve" for name in other.views.keys() - self.views.keys()]
         for name, view in self.views.items():
@@ -74,7 +74,7 @@ class Outcome:
                 found.append(f"{name} takes no writes")
             lost = self.lost[name] - other.lost.get(name, set().union(*other.lost.values()))
             if may_lose:
-                # Each part of a split cluster gets renewals only by chance.
+                # Each part of a split cluster gets keep-alives only by chance.
                 lost = {each for each in lost & other.agreed if other.roles or other.views and "lease" not in each}
             if lost:
                 found.append(f"{name} lacks {', '.join(sorted(lost))}")
@@ -222,7 +222,7 @@ class Run:
                 machine.role = machine.id and ("learner" if is_learner else "voter")
             roles = {machine.label: machine.role for machine in operator.listed()}
         missed = self.missed(views, set(keys), gone) if roles else set()
-        # Until the others notice, they take writes beside a member that is forced or restored.
+        # Until the peers notice, they accept writes beside a member that is forced or restored.
         is_uncertain = self.steps[-1].name in ("force", "roll") or self.stays_forced
         if roles and not self.is_split and not is_uncertain:
             self.agreed |= {change for change in self.changes.values() if change.endswith(step)}
@@ -277,7 +277,7 @@ class Run:
                 if each.is_ours and each.should_run and each not in self.operator.serving}
 
     def refusal(self):
-        """The situation that a member names for not serving, if the steps so far permit it."""
+        """Returns the situation that a member names for not serving, if the steps so far permit it."""
         named = {situation for situation, _ in self.complaints().values()}
         return next((situation for situation, causes in REFUSALS.items()
                      if situation in named and causes & self.causes), None)
@@ -330,7 +330,7 @@ def draw(seed, operator):
         return " ".join(sorted(chance.sample(labels, min(count, len(labels)))))
 
     def starts(labels, state=""):
-        """All at once, or one first."""
+        """Returns steps that start the members all at once, or one before the rest."""
         first, *rest = chance.sample(labels.split(), len(labels.split()))
         return [f"start {each} {state}" for each in ([first, " ".join(rest)] if rest and maybe("x") else [labels])]
 
@@ -364,7 +364,7 @@ def draw(seed, operator):
                  *starts(everyone)]),
             (1, [*backup, *outage, f"restore {one} alone {restore}", f"start {one}"]),
             (1, [*backup, *[f"roll {everyone}"] * chance.choice([1, 2])]),
-            # etcd cannot force a learner, and so does not remove the others.
+            # etcd cannot force a learner, and so does not remove the other members.
             (2, [*([f"stop {everyone}"] if operator.machines[one] in learners else outage),
                  f"force {one} {maybe('stays')}"]),
         ]
@@ -418,7 +418,7 @@ def run_etcd(folder, etcd, steps, seconds=ETCD_SECONDS):
 
 
 def run_ours(folder, etcd, record, seconds=ETCD_SECONDS):
-    """Returns the verdict, its reason, and the steps up to it. A run ends when the two have gone separate ways."""
+    """Returns the verdict, its reason, and the steps up to it. A run ends when it has diverged from etcd's."""
     verdict = "same", ""
     with Run(folder, etcd, has_ours=True) as run:
         for step, theirs in record:
@@ -460,7 +460,7 @@ def examine(folder, etcd, steps, shrinks=True):
         elif sum(each[0] == "worse" for each in repeated) < (1 if is_steady else 2):
             return "unconfirmed", reason, steps, place
     if shrinks and verdict in ("worse", "faulty"):
-        # Each earlier step is left out once, from the last to the first. Another finding must not replace this one.
+        # Each earlier step is left out once, from the last to the first. Another failure must not replace this one.
         for index in range(len(steps) - 2, 0, -1):
             shorter = index < len(steps) - 1 and compare(steps[:index] + steps[index + 1:])
             if shorter and kind(*shorter[:2]) == kind(verdict, reason):
@@ -469,12 +469,12 @@ def examine(folder, etcd, steps, shrinks=True):
 
 
 def kind(verdict, reason):
-    """Returns a finding without its numbers and details."""
+    """Returns a verdict and its reason without numbers and details."""
     return verdict, {re.sub(r"\d+| ?[(:,].*", "", part) for part in reason.split("; ")}
 
 
 def search(etcds, seeds, deadline, shrinks, logs):
-    """The work of one process; prints each verdict, and returns them all. Only findings keep their logs."""
+    """Runs the seeds of one process. Prints and returns the verdicts, and keeps the logs unless a verdict is "same"."""
     verdicts = []
     for seed in itertools.takewhile(lambda _: time.time() < deadline, seeds):
         etcd = etcds[seed % len(etcds)] if isinstance(seed, int) else etcds[0]

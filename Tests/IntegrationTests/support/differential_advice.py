@@ -104,7 +104,7 @@ class Advice:
         return not self.has_service() and 2 * len(intact) <= len(voters) and self.run.has_mistake
 
     def is_left_out(self, machine):
-        """Whether the peers serve as another cluster, as after a restore with a new token."""
+        """Returns whether the peers serve as another cluster, as after a restore with a new token."""
         reason = self.operator.complaint(machine)[1]
         return self.run.has_mistake and self.has_service() and (not reason or "another cluster" in reason)
 

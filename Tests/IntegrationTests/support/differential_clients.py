@@ -26,10 +26,10 @@ IS_LEARNER = "not supported for learner"
 
 @dataclasses.dataclass
 class View:
-    """What a member that serves has shown."""
+    """The state that clients see on a serving member."""
     # The revision of each acknowledged key that it has.
     keys: dict
-    # The id of each member that it lists, and whether that is a learner, by peer URL. None for a learner.
+    # The ID of each member that it lists, and whether that is a learner, by peer URL. None for a learner.
     members: dict | None
     # False for a learner, and during the alarm NOSPACE. Any other member has passed recovery.check_service.
     writes: bool
@@ -44,7 +44,7 @@ class View:
 
 
 class Session:
-    """The calls of one thread to one member, with a login whenever the member asks for one."""
+    """The calls of one thread to one member. The session authenticates whenever the member requires it."""
 
     def __init__(self, clients, member):
         self.clients, self.member = clients, member
@@ -70,7 +70,7 @@ class Session:
                 return "not enabled" in answer.message
 
     def current_password(self):
-        """That of root; empty if the member needs no login."""
+        """Returns the password of root, or an empty text if the member requires no authentication."""
         self.call("Range", key="none")
         return self.password or ""
 

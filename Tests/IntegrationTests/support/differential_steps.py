@@ -29,7 +29,7 @@ OVERLAP_SECONDS = 3
 # The time between two members in a rolling restore.
 ROLLING_SECONDS = 6
 FORCE = "--force-new-cluster"
-# The error of a command that is repeated, although an earlier attempt has taken effect.
+# The error of a command that is retried, although an earlier attempt has taken effect.
 IS_DONE = re.compile("already exists|member not found|can only promote|required revision has been compacted")
 
 
@@ -49,7 +49,7 @@ class Step:
 
 
 def parse(text):
-    """The steps of a text in which semicolons separate them."""
+    """Returns the steps of a text in which semicolons separate them."""
     steps = []
     for name, *words in map(str.split, text.split(";")):
         members = tuple(word for word in words if re.fullmatch(r"m\d+", word))
@@ -88,7 +88,7 @@ class Machine(harness.Member):
 
 class Operator:
     """Runs steps with the release `etcd`. Unless `has_ours`, that release also stands in for our program.
-    A step returns False if its command has failed; it repeats a command for `self.seconds`."""
+    A step returns False if its command has failed; it retries a command for `self.seconds`."""
 
     def __init__(self, folder, etcd, has_ours):
         self.folder, self.etcd, self.ours = folder, etcd, releases.OURS[0] if has_ours else etcd
@@ -242,7 +242,7 @@ class Operator:
 
     def form(self, *members, ours="", tls=False, jwt=False, v2=False, snapshots=False, quota=False, checks=False,
              supervisor=False):
-        """`ours` lists the members that begin with our program."""
+        """Bootstraps the cluster. `ours` lists the members that begin with our program."""
         self.is_supervised = supervisor
         self.flags += ["--snapshot-count=20"] * snapshots + [f"--quota-backend-bytes={QUOTA_BYTES}"] * quota
         self.flags += ["--experimental-initial-corrupt-check" if self.etcd.name < "3.6"
@@ -257,7 +257,7 @@ class Operator:
             self.peer_tls = ssl.create_default_context(cafile=authority.cert)
             self.peer_tls.load_cert_chain(pair.cert, pair.key)
         self.clients = Clients(self.running, credentials(authority, pair) if tls else None, v2)
-        # Whoever may want to go to etcd must not form a cluster of a later version.
+        # To allow a rollback to etcd, the cluster must not be bootstrapped with a later version.
         if self.ours.is_ours and members[0].label in ours.split(",") and self.etcd is not releases.GO[-1]:
             self.ours = dataclasses.replace(self.ours, emulated=self.etcd.name)
         for machine in members:
@@ -387,7 +387,7 @@ class Operator:
     # Directories and backups
 
     def copy(self, *members):
-        """As a snapshot of the volumes does."""
+        """Copies the data directories at one moment, as a snapshot of the volumes does."""
         members = [machine for machine in members if os.path.exists(machine.data_dir)]
         for machine in (running := [machine for machine in members if machine.alive()]):
             machine.pause()
@@ -486,7 +486,7 @@ class Operator:
     # Keys and users
 
     def _write(self, count, size):
-        """Overwrites one key so many times; returns whether the database is full, or nobody serves."""
+        """Overwrites one key `count` times. Returns whether the database is full, or no voter serves."""
         if not (voter := self._voter()):
             return True
         session = Session(self.clients, voter)
@@ -496,7 +496,7 @@ class Operator:
                 lambda _: session.call("Put", key="filler", value="x" * size), range(count))))
 
     def burst(self):
-        """More writes than a leader keeps for a follower that is down."""
+        """Writes more entries than a leader keeps for a follower that is down."""
         self._write(5200, 1)
 
     def fill(self):

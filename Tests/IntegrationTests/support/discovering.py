@@ -31,7 +31,7 @@ class Seeker(harness.Member):
 
 
 def form(members, by_dns=False):
-    """Starts all, waits until all serve, and checks that they are one cluster."""
+    """Starts the members, waits until they serve, and checks that they are one cluster."""
     for number, member in enumerate(members):
         member.start()
         if by_dns:
@@ -45,13 +45,13 @@ def form(members, by_dns=False):
 
 
 def ended(member, seconds=harness.READY_SECONDS):
-    """The exit code and the log of a member that cannot start."""
+    """Returns the exit code and the log of a member that cannot start."""
     code = member.start().wait_exit(seconds)
     return code, member.log()
 
 
 def v2_token(service, size, token=None):
-    """The URL of a token on a member that serves v2."""
+    """Returns the URL of a token on a member that serves v2."""
     token = token or f"t{random.getrandbits(48):x}"
     path = f"/v2/keys/disco/{token}"
     if size is not None:
@@ -67,7 +67,7 @@ def register(service, url, identity, value):
 
 
 def new_token(*words, environment=None):
-    """`discovery new`: the flags it says to pass."""
+    """Runs `discovery new`, and returns the flags that it prints."""
     done = run([harness.OURS, "discovery", "new", *words], environment=environment)
     assert done.returncode == 0, done.stderr
     line = next(line for line in done.stdout.splitlines() if line.strip().startswith("--"))
@@ -116,7 +116,7 @@ def service_records(members, domain="example.test", service="etcd-server"):
 
 
 class Proxy:
-    """An HTTP proxy that wants to know its user, and notes what it was asked for."""
+    """An HTTP proxy that requires authentication, and records the requests that it receives."""
 
     def __init__(self):
         self.seen = seen = []
@@ -192,7 +192,7 @@ class Proxy:
 
 
 def dialect(binary):
-    """Debian's program otherwise writes its log in the form of old."""
+    """Returns the flags for JSON logs. Without them, Debian's etcd uses its old log format."""
     return ["--logger", "zap"] if binary == REFERENCE else []
 
 

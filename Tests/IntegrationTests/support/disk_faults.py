@@ -14,7 +14,7 @@ from v3_client import Answer, Client, done
 
 @contextlib.contextmanager
 def delayed_syncs(member, delay):
-    """Delays each sync of the member by a time such as "200ms". Yields a function that waits until
+    """Delays each fsync of the member by a time such as "200ms". Yields a function that waits until
     the member has begun one."""
     def is_traced(thread):
         with open(f"/proc/{member.pid}/task/{thread}/status") as status:
@@ -33,7 +33,7 @@ def delayed_syncs(member, delay):
 
 @contextlib.contextmanager
 def renewed_leases(members, count, ttl):
-    """Yields the ids of leases that are spread over the members. Each is renewed three times per TTL
+    """Yields the IDs of leases that are spread over the members. Each is renewed three times per TTL
     through its member only, on a new stream if the last one has ended."""
     ended = threading.Event()
 

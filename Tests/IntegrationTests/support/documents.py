@@ -16,7 +16,7 @@ import harness
 MANUAL = harness.ROOT / "packaging/manual"
 ENGLISH_PAGES = sorted(page for page in MANUAL.rglob("*.md") if not page.name.endswith(".zh.md"))
 FENCED = re.compile(r"^(?:<!-- (runbook|example|output) ([\w-]+)[^>]*-->\n+)?```(\w*)\n(.*?)^```$", re.S | re.M)
-# What differs from run to run: the architecture, ids and hashes, durations and sizes, other numbers, and the
+# What differs from run to run: the architecture, IDs and hashes, durations and sizes, other numbers, and the
 # padding of tables.
 VARYING = [("linux/arm64", "linux/amd64"),
            (r"\b(?=[a-f]*\d)[0-9a-f]{6,}\b|\b[a-f]{6,16}\b", "0"), (r"\d+(\.\d+)? ?([nµm]?s|[kKMG]?i?B)\b", "0"),
@@ -63,7 +63,7 @@ def _lines(text):
 def assert_shows(name, printed):
     """Fails unless the commands have printed what the manual shows for the block, if it shows anything.
 
-    The order of lines does not count, because members are listed by their ids. In the manual, `...` stands for
+    The order of lines does not count, because members are listed by their IDs. In the manual, `...` stands for
     any text within a line, and as a line of its own for any other lines."""
     documented = NAMED[name].output
     if documented is None:

@@ -36,18 +36,18 @@ def port(url):
 
 
 def new_group():
-    """Returns a group id that no other test uses. The firewall identifies processes by it."""
+    """Returns a group ID that no other test uses. The firewall identifies processes by it."""
     return harness.free_port()
 
 
 def in_group(group):
-    """Returns the words that run a program in this group, until the calling thread ends."""
+    """Returns a command prefix that runs a program in this group, until the calling thread ends."""
     change = [f"--regid={group}", "--clear-groups"] if group else []
     return ["setpriv", *change, "--pdeathsig=KILL"]
 
 
 def strace(*options, output=os.devnull):
-    """Returns the words that run a program under strace, or skips the test. The program remains our
+    """Returns a command prefix that runs a program under strace, or skips the test. The program remains our
     child, and strace ends with it."""
     if harness.run(["strace", "-qq", "-e", "trace=none", "true"]).returncode:
         pytest.skip("needs the permission to trace processes")
@@ -137,7 +137,7 @@ class Proxy(Listener):
 
 class Nginx(Listener):
     """nginx in front of a member. It allows 128 streams on a connection, as by default. A strict
-    one resets streams that are silent for 6 s instead of 60, and sends GOAWAY after 40 calls instead
+    one resets streams that are idle for 6 s instead of 60, and sends GOAWAY after 40 calls instead
     of 1000."""
 
     def __init__(self, member, strict):
@@ -246,7 +246,7 @@ class Observer:
         self.client.close()
 
     def attempt(self, method, timeout=5, **fields):
-        """Sends one call. After an error, the next one logs in again."""
+        """Sends one call. After an error, the next call authenticates again."""
         token = self.token
         if self.has_users and not token:
             login = self.client.call("Authenticate", name="root", password=PASSWORD, timeout=timeout)
@@ -259,7 +259,7 @@ class Observer:
         return response
 
     def call(self, method, **fields):
-        """Repeats a call until it succeeds."""
+        """Retries a call until it succeeds."""
         def succeeds():
             response = self.attempt(method, **fields)
             if not response.ok:

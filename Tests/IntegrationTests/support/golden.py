@@ -1,11 +1,11 @@
-"""Makes the golden data of EtcdWALTests: log segments and snapshot files as etcd 3.4 wrote them,
+"""Makes the golden data of EtcdWALTests: WAL segments and snapshot files as etcd 3.4 wrote them,
 and beside each what a client saw. Started by scripts/golden.sh: golden.py TARGET_DIRECTORY
 
     *.wal *.snap   odd content with a snapshot every 20 entries, two of them, stopped cleanly
-    plain/         all of the odd content in one log, killed with SIGKILL
-    members/       the log of a leader of three: conf changes, two terms, an update, a removal
+    plain/         all of the odd content in one WAL, killed with SIGKILL
+    members/       the WAL of a leader of three: conf changes, two terms, an update, a removal
 
-Each with expected.json; the zeros of preallocation are cut off the segments. The ids of the first
+Each with expected.json; the zeros of preallocation are cut off the segments. The IDs of the first
 two are those of the documents: advertised http://localhost:2380, token etcd-cluster."""
 
 import json
@@ -23,7 +23,7 @@ OPERATIONS_FOR_TWO_SNAPSHOTS = 45
 
 
 def documented(flags=()):
-    """A single member with the ids every manual shows: 8e9e05c52164694d in cdf818194e3a8c32."""
+    """Returns a single member with the IDs every manual shows: 8e9e05c52164694d in cdf818194e3a8c32."""
     member = harness.Member("default", harness.REFERENCE)
     member.initial_cluster = "default=http://localhost:2380"
     member.flags = ["--initial-advertise-peer-urls", "http://localhost:2380",
@@ -32,7 +32,7 @@ def documented(flags=()):
 
 
 def used_length(data):
-    """Where the records end: a zero length field, or the end of the file."""
+    """Returns where the records end: a zero length field, or the end of the file."""
     offset = 0
     while offset + FRAME_ALIGNMENT <= len(data):
         field = int.from_bytes(data[offset:offset + 8], "little")
@@ -44,7 +44,7 @@ def used_length(data):
 
 
 def save(member, target, expected):
-    """Copies the log and the snapshots of a stopped member, in place of older ones."""
+    """Copies the WAL and the snapshots of a stopped member, in place of older ones."""
     os.makedirs(target, exist_ok=True)
     for old in [*target.glob("*.wal"), *target.glob("*.snap")]:
         old.unlink()

@@ -29,7 +29,7 @@ NO_REFERENCE = "/nowhere"
 
 
 def _reference():
-    """The system's etcd if it is 3.4, which the tests expect; otherwise a path that does not exist."""
+    """Returns the system's etcd if it is 3.4, which the tests expect; otherwise a path that does not exist."""
     with contextlib.suppress(OSError):
         if b"Version: 3.4." in subprocess.run(["/usr/bin/etcd", "--version"], capture_output=True).stdout:
             return "/usr/bin/etcd"
@@ -53,7 +53,7 @@ for variable in [name for name in os.environ if name.startswith("AWS_")]:
     del os.environ[variable]
 os.environ |= {"AWS_SHARED_CREDENTIALS_FILE": os.devnull, "AWS_CONFIG_FILE": os.devnull,
                "AWS_ENDPOINT_URL_STS": "http://127.0.0.1:1", "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:1"}
-# Generous: everything here shares two slow cores with whatever else runs.
+# The limit is generous, because the tests may share two slow cores with other work.
 READY_SECONDS = 40.0
 # Multiplies the limits of waits for what must happen. They end a test that hangs, and assert no speed.
 SLOWNESS = 3
@@ -62,9 +62,9 @@ LOG_TAIL_LINES = 40
 MANY_THREADS = 16
 # Below the kernel's range for outgoing connections (32768 and up), which would steal free ports.
 PORTS = range(20000, 32000)
-# Every process takes its ports from a block of its own, so that runs side by side never meet.
+# Every process takes its ports from a block of its own, so that runs side by side never collide.
 BLOCK_PORTS = 400
-# Ids that servers choose. They are printed without leading zeros: one in 256 has 14 digits or fewer,
+# IDs that servers choose. They are printed without leading zeros: one in 256 has 14 digits or fewer,
 # one in 2^28 nine or fewer.
 HEX_ID = re.compile(r"\b[0-9a-f]{10,16}\b")
 
@@ -79,18 +79,19 @@ threads = None
 
 
 def is_go(binary):
-    """Whether this is the reference, which stops with the signal it got."""
+    """Returns whether the program is etcd, whose exit status is the signal that has stopped it."""
     return os.path.basename(binary) == "etcd"
 
 
 def thread_variables(binary):
-    """The variables that give our program the threads of this test. etcd would obey them too, so it gets none."""
+    """Returns the variables that give our program the threads of this test. etcd would obey them too, so
+    it gets none."""
     return {"GOMAXPROCS": str(threads)} if threads and not is_go(binary) else {}
 
 
 @functools.cache
 def has_v2(binary):
-    """Whether members of this program serve the v2 API. Releases of etcd until 3.5 do, with
+    """Returns whether members of this program serve the v2 API. Releases of etcd until 3.5 do, with
     --enable-v2."""
     # The program of a member in another root directory does not exist here; it is ours.
     if not is_go(binary) or not os.path.exists(binary):
@@ -104,7 +105,7 @@ TESTING_REFERENCE = is_go(OURS)
 
 @functools.cache
 def _own_ports():
-    """The ports of a block in turn, and the socket that keeps the block: it is bound to the first."""
+    """Returns an endless iterator over a block of ports, and the socket on its first port that reserves it."""
     for first in random.sample(PORTS[::BLOCK_PORTS], len(PORTS) // BLOCK_PORTS):
         holder = socket.socket()
         try:
@@ -130,7 +131,7 @@ def free_port(host="127.0.0.1"):
 
 @contextlib.contextmanager
 def locked(name):
-    """Something that only one process of this machine can use at a time."""
+    """Holds a lock on a resource that only one process of this machine can use at a time."""
     path = pathlib.Path(tempfile.gettempdir(), f"etcd-swift-{name}.lock")
     # The file may belong to another user, and then we can only read it.
     with contextlib.suppress(FileExistsError):
@@ -160,7 +161,7 @@ def eventually(check, seconds, what, pause=0.05):
 
 
 def settled(change):
-    """A membership change, repeated while the cluster refuses it for health: members must have been
+    """Retries a membership change while the cluster rejects it as unhealthy. The members must have been
     connected for five seconds."""
     for _ in range(60 * SLOWNESS):
         answer = change()
@@ -201,7 +202,7 @@ class Member:
         self.has_v2 = has_v2(self.binary)
         self.log_path = os.path.join(self.directory, "log")
         self.process = None
-        # Words before the program: another program that becomes it (nsenter, activate.py).
+        # A command prefix: a program that replaces itself with the member, such as nsenter or activate.py.
         self.wrapper = []
         self.initial_cluster = f"{name}={self.peer}"
         self.state = "new"
@@ -249,7 +250,7 @@ class Member:
         return self
 
     def wait_ready(self, seconds=READY_SECONDS, others=()):
-        """Healthy, and its client URL and those of `others` published to its list of members."""
+        """Waits until the member is healthy, and lists client URLs for itself and for `others`."""
         def ready():
             if self.process.poll() is not None:
                 raise AssertionError(f"{self.name} ended with {self.process.returncode} instead of "
@@ -278,14 +279,14 @@ class Member:
         os.kill(self.process.pid, number)
 
     def kill(self):
-        """kill -9; the data directory stays. A paused member ends without running again."""
+        """Sends SIGKILL, and keeps the data directory. A paused member ends without running again."""
         if self.alive():
             self.process.kill()
         if self.process is not None:
             self.wait_exit()
 
     def terminate(self, seconds=READY_SECONDS):
-        """SIGTERM and the exit code."""
+        """Sends SIGTERM, and returns the exit code."""
         self.signal(signal.SIGTERM)
         return self.wait_exit(seconds)
 
@@ -314,7 +315,7 @@ class Member:
             return log.read()
 
     def current_log(self):
-        """What the last process has logged. An earlier process may have had the same complaint."""
+        """Returns what the latest process has logged. An earlier process may have logged the same messages."""
         return ("\n" + self.log()).rpartition("\n--- ")[2].partition("\n")[2]
 
     def log_tail(self, lines=LOG_TAIL_LINES):
@@ -339,11 +340,11 @@ class Member:
         return self.request("DELETE", self.key(path) + query)
 
     def gateway(self, path, **fields):
-        """A call of the v3 API as JSON."""
+        """Calls the v3 API through the JSON gateway."""
         return self.request("POST", f"/v3/{path}", json_body=fields)
 
     def members(self):
-        """All members in the form of the v2 API."""
+        """Returns all members in the form of the v2 API."""
         if self.has_v2:
             response = self.request("GET", "/v2/members", headers=self.credentials)
             # With v3 users the list needs credentials, except on the peer port.
@@ -358,14 +359,14 @@ class Member:
                 for member in self.gateway("cluster/member/list").json()["members"]]
 
     def add_member(self, peer, headers=()):
-        """The response to a request that adds a member with this peer URL."""
+        """Returns the response to a request that adds a member with this peer URL."""
         if self.has_v2:
             return self.request("POST", "/v2/members", headers=headers,
                                 json_body={"peerURLs": [peer]})
         return self.gateway("cluster/member/add", peerURLs=[peer])
 
     def remove_member(self, number):
-        """The response to a request that removes the member with this hexadecimal id."""
+        """Returns the response to a request that removes the member with this hexadecimal ID."""
         if self.has_v2:
             return self.request("DELETE", f"/v2/members/{number}")
         return self.gateway("cluster/member/remove", ID=str(int(number, 16)))
@@ -434,7 +435,7 @@ class Cluster:
             member.close()
 
     def revived(self):
-        """This cluster with all members serving, whatever the test before did."""
+        """Restarts the members that an earlier test has stopped, and returns the cluster."""
         for member in self.members:
             if not member.alive():
                 member.start().wait_ready()
@@ -444,7 +445,7 @@ class Cluster:
         return [member for member in self.members if member.alive()]
 
     def leader(self, seconds=READY_SECONDS):
-        """The member that calls itself leader; waits for one."""
+        """Waits until a member reports that it is the leader, and returns it."""
         def find():
             for member in self.alive():
                 try:
@@ -475,13 +476,13 @@ class Cluster:
         return member
 
     def remove(self, member, through=None):
-        """Takes a member out of the cluster."""
+        """Removes a member from the cluster."""
         through = through or next(m for m in self.alive() if m is not member)
         listed = {m["name"]: m["id"] for m in through.members()}
         return settled(lambda: through.remove_member(listed[member.name]))
 
     def write_anywhere(self, path, value, seconds=READY_SECONDS):
-        """A write that tries one member after the other until somebody acknowledges it."""
+        """Retries a v2 write on one member after the other, until a member acknowledges it."""
         def attempt():
             for member in self.alive():
                 try:
@@ -496,7 +497,7 @@ class Cluster:
 
 
 def single(binary=None, flags=(), name="infra0", environment=None):
-    """One member, serving."""
+    """Starts a cluster of one member, and returns the member once it serves."""
     member = Member(name, binary, flags=flags, environment=environment)
     try:
         return member.start().wait_ready()
@@ -506,7 +507,7 @@ def single(binary=None, flags=(), name="infra0", environment=None):
 
 
 def run(words, seconds=60, environment=None, check=False, data=None):
-    """A command to its end; output as text."""
+    """Runs a command to its end, and captures its output as text."""
     merged = dict(os.environ)
     merged.update(environment or {})
     return subprocess.run(words, timeout=seconds * SLOWNESS, env=merged, check=check, input=data,

@@ -66,7 +66,7 @@ class Browser:
         self.pages = {}
 
     def call(self, method, session=None, **parameters):
-        """The result of a command. Events that arrive before it go to their pages."""
+        """Returns the result of a command. Events that arrive before it go to their pages."""
         self.calls += 1
         message = {"id": self.calls, "method": method, "params": parameters}
         if session:
@@ -81,7 +81,7 @@ class Browser:
                 return reply["result"]
 
     def receive(self, seconds):
-        """The next message, or None after this time."""
+        """Returns the next message, or None after this time."""
         while b"\0" not in self.rest:
             if not select.select([self.output], [], [], max(0, seconds))[0]:
                 return None
@@ -148,14 +148,14 @@ class Page:
                 self.problems.append(details["entry"])
 
     def evaluate(self, script):
-        """The value of an expression, which may be a promise."""
+        """Returns the value of an expression, which may be a promise."""
         result = self.call("Runtime.evaluate", expression=script, awaitPromise=True,
                            returnByValue=True)
         assert "exceptionDetails" not in result, f"{script}: {result['exceptionDetails']}"
         return result["result"].get("value")
 
     def wait(self, condition, seconds=SECONDS):
-        """Until an expression is true. It may fail while the page is incomplete."""
+        """Waits until an expression is true. The expression may throw while the page is incomplete."""
         deadline = time.monotonic() + seconds
         script = f"(() => {{ try {{ return Boolean({condition}) }} catch {{ return false }} }})()"
 

@@ -56,7 +56,7 @@ class Zone:
 
 
 class Pod(harness.Member):
-    """Has a name in its peer URL, and its address in its client URL."""
+    """A member with a host name in its peer URL, and an IP address in its client URL."""
 
     def __init__(self, zone, number, ports, scheme, **rest):
         self.zone, self.ports, self.host = zone, ports, f"m{number}.example.test"

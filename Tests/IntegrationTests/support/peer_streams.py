@@ -1,5 +1,5 @@
-"""What a leader sends to a member that joins its cluster, captured by proxies in front of both peer
-ports, and a server that sends the same to our program."""
+"""Records what a leader sends to a joining member, with proxies in front of both peer ports, and replays the recording
+to our program."""
 
 import contextlib
 import http.server
@@ -71,7 +71,7 @@ class PeerServer(http.server.ThreadingHTTPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def handle_error(self, request, client_address):
-        """Connections end when a member does."""
+        """Ignores the error, because connections break whenever a member stops."""
 
     def close(self):
         self.shutdown()
@@ -114,9 +114,9 @@ class Capture(PeerServer):
 
 
 class Leader(PeerServer):
-    """Sends a joining member what a leader sent to another one in its place: first what was posted,
-    a snapshot for example, then entries, and then heartbeats. The commit index in these means that
-    the member has acknowledged the entries."""
+    """Replays a recorded leader to a joining member: first the POST requests, such as a snapshot, then
+    the entries, and then the heartbeats. The heartbeats wait until the member has acknowledged the
+    entries, which their commit index assumes."""
 
     def __init__(self, recorded):
         self.recorded = recorded
@@ -127,7 +127,7 @@ class Leader(PeerServer):
     def post(self):
         member = harness.address_of(JOINING)
         for path, headers, body in self.recorded["posts"]:
-            # As soon as the member listens.
+            # Retries until the member listens.
             harness.eventually(lambda: rawhttp.request(
                 member, "POST", path, headers=headers, body=body, timeout=60).status == 204,
                 60, path)
@@ -146,8 +146,7 @@ class Leader(PeerServer):
             handler.reply(*self.recorded["responses"].get(handler.path, (404, [], b"")))
 
     def stream(self, handler, kind):
-        """A member may close a stream and open it again. Every one gets all messages: raft ignores
-        what it has."""
+        """Sends all messages on every stream, because a member may reopen a stream. Raft ignores duplicates."""
         recorded = [item for item in self.recorded["streams"] if item[0] == kind]
         handler.begin_stream(recorded[0][1])
         ready = self.acknowledged if kind == "message" else self.posted
@@ -164,8 +163,8 @@ class Leader(PeerServer):
 
 
 def record(binary, flags, fill, state):
-    """Has a member join one that `fill` was called with; returns all that it was sent and the
-    `state` that both have in the end."""
+    """Lets a member join a leader that `fill` has written to. Returns all that the leader has sent, and the final
+    `state` of both members."""
     leader = harness.Member("leader", binary, flags=[
         "--initial-advertise-peer-urls", LEADER, *flags])
     joining = harness.Member("joining", binary, flags=[

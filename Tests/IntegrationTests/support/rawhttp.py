@@ -1,5 +1,5 @@
-"""HTTP/1.1 by hand: what was sent and what came back, byte for byte, without a client library that
-tidies up. An address is (host, port) or the path of a unix socket."""
+"""A raw HTTP/1.1 client, which sends and returns exact bytes without the normalization of a library. An address is
+(host, port) or the path of a Unix socket."""
 
 import json
 import select
@@ -10,7 +10,7 @@ TIMEOUT = 15.0
 
 
 class Response:
-    """One answer: status line, headers in their order, body bytes."""
+    """One response: status line, headers in their order, body bytes."""
 
     def __init__(self, status_line, headers):
         self.status_line = status_line
@@ -61,13 +61,13 @@ class Wire:
         self.socket.sendall(data)
 
     def more(self):
-        """Reads what there is; false at the end of the stream."""
+        """Reads the available bytes. Returns False at the end of the stream."""
         part = self.socket.recv(65536)
         self.pending += part
         return bool(part)
 
     def line(self):
-        """One line with its end; what is left at the end of the stream, possibly nothing."""
+        """Returns one line with its terminator. At the end of the stream, returns the remaining bytes, if any."""
         while b"\n" not in self.pending:
             if not self.more():
                 break
@@ -76,7 +76,7 @@ class Wire:
         return line
 
     def take(self, count=None):
-        """`count` bytes (fewer at the end of the stream); without a count all until the end."""
+        """Returns `count` bytes, or fewer at the end of the stream. Without a count, reads until the end."""
         while count is None or len(self.pending) < count:
             if not self.more():
                 break
@@ -85,11 +85,11 @@ class Wire:
         return data
 
     def silent(self, seconds):
-        """Whether nothing comes for `seconds`."""
+        """Returns whether nothing comes for `seconds`."""
         return not self.pending and not select.select([self.socket], [], [], seconds)[0]
 
     def head(self):
-        """Status line and headers; the body is left unread."""
+        """Reads the status line and the headers, and leaves the body unread."""
         line = self.line()
         if not line:
             raise ConnectionError("closed before an answer")
@@ -103,7 +103,7 @@ class Wire:
         return Response(line.decode("latin-1").rstrip("\r\n"), headers)
 
     def chunk(self):
-        """The next chunk of a chunked body; b"" at its end."""
+        """Returns the next chunk of a chunked body; b"" at its end."""
         line = self.line()
         if not line:
             raise ConnectionError("closed inside a chunked body")
@@ -113,7 +113,7 @@ class Wire:
         return data
 
     def response(self, method="GET"):
-        """A whole answer; interim 1xx answers are skipped."""
+        """Reads a whole response, and skips interim 1xx responses."""
         answer = self.head()
         while 100 <= answer.status < 200:
             answer = self.head()
@@ -130,7 +130,7 @@ class Wire:
 
 
 def encode(method, target, headers=(), body=None, host="127.0.0.1"):
-    """The bytes of one request. A Host header is added unless one is given (None suppresses it)."""
+    """Returns the bytes of one request. A Host header is added unless one is given (None suppresses it)."""
     fields = list(headers)
     names = {name.lower() for name, _ in fields}
     if "host" not in names:
@@ -155,7 +155,7 @@ def json_of(value):
 
 def request(address, method, target, headers=(), body=None, form=None, json_body=None,
             timeout=TIMEOUT):
-    """One request on a connection of its own."""
+    """Sends one request on a new connection, and returns the response."""
     fields = list(headers)
     if form is not None:
         extra, body = form_of(form)
@@ -169,7 +169,7 @@ def request(address, method, target, headers=(), body=None, form=None, json_body
 
 
 def exchange(address, data, timeout=TIMEOUT, half_close=False):
-    """Sends bytes and returns everything until the server closes or stays silent for `timeout`."""
+    """Sends bytes and returns everything until the server closes or sends nothing for `timeout`."""
     answer = b""
     with Wire(address, timeout) as wire:
         try:

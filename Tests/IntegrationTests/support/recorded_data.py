@@ -18,7 +18,7 @@ ROOT = {"name": "root", "password": "pass"}
 
 
 def pack(path, folder, expected):
-    """Writes all files below the folder. The zeros at their ends, which the log preallocates, are
+    """Writes all files below the folder. The zeros at their ends, which the WAL preallocates, are
     replaced by a size."""
     sizes = {}
     with zipfile.ZipFile(path, "w", zipfile.ZIP_LZMA) as archive:
@@ -57,7 +57,7 @@ def digest(message):
 
 
 def state(client):
-    """All that a client can see, as JSON."""
+    """Returns all that a client can see, as JSON."""
     picture = v3_content.picture(client)
     keys = [v3_messages.MESSAGE["KeyValue"].FromString(raw) for raw in picture.pop("keys")]
     users = done(client.call("UserList")).users
@@ -82,7 +82,7 @@ def state_of(member):
 
 
 def versions(member):
-    """What /version says without the server's own."""
+    """Returns the fields of /version, except for the server version."""
     found = member.request("GET", "/version").json()
     found.pop("etcdserver")
     return found

@@ -17,8 +17,7 @@ from v3_messages import METHODS
 from v3_twins import Differences, Transcript, Twins
 
 FOLDER = pathlib.Path(__file__).parents[1] / "testdata/releases"
-# What the recorded member advertised: ids follow from it. Loopback addresses that no other test
-# uses.
+# The URLs that the recorded member has advertised, which determine its IDs. No other test uses this loopback address.
 ADVERTISED = ("http://127.36.0.9:2380", "http://127.36.0.9:2379")
 
 
@@ -27,7 +26,7 @@ def releases():
 
 
 def encoded(value):
-    """A value of the tables as JSON: a dictionary with one key that starts with $ where JSON has no
+    """Returns a value of the tables as JSON: a dictionary with one key that starts with $ where JSON has no
     such type."""
     if isinstance(value, bytes):
         return {"$bytes": base64.b64encode(value).decode()}
@@ -101,7 +100,7 @@ def answer_of(case, fields):
 
 
 def record_table(binary, cases, through):
-    """All requests of a table that can be sent this way, each with the response."""
+    """Returns all requests of a table that can be sent this way, each with the response."""
     with serving(binary) as alone:
         pairs = [(case, alone.respond(alone.ours, case, through)) for case in cases]
     return [(case, fields_of(answer)) for case, answer in pairs if answer is not None]

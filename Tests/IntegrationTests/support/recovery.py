@@ -16,9 +16,9 @@ SECONDS = 60
 CALL_SECONDS = 20
 PROBE_PREFIX = "recovery-probe/"
 PROBE_TTL = 60
-# A member that is up may fail so many attempts in one Raft term, because an election drops requests.
+# A member that is up may fail this many attempts in one Raft term, because an election drops requests.
 FAILURES_PER_TERM = 3
-# After such a failure, the member must pass so many attempts in a row.
+# After such a failure, the member must pass this many attempts in a row.
 PASSES_AFTER_FAILURE = 5
 # The pause after a failure grows by this time with each failure in the same term.
 PAUSE_SECONDS = 1
@@ -33,7 +33,7 @@ class NotServing(AssertionError):
 
 
 class _Connection(Client):
-    """A client whose calls raise NotServing. They do not wait until a second connection has more luck."""
+    """A client whose failed calls raise NotServing. A call fails at once instead of waiting for a reconnect."""
 
     def __init__(self, url, tls, metadata, seconds=CALL_SECONDS, options=()):
         super().__init__(url, options, tls)
@@ -142,7 +142,7 @@ class _Check:
         self.lease, self.term = _new_lease_id(), None
 
     def run(self, seconds):
-        """Failures cost nothing until the member is up: until it claims health, or has served a read."""
+        """Makes attempts until the member passes. Failures count only once it reports health, or has served a read."""
         deadline, failures, passes = time.monotonic() + seconds, [], 0
         while passes < (PASSES_AFTER_FAILURE if failures else 1):
             assert self.member.alive(), f"{self.member.name} is not running\n{self.member.log_tail()}"

@@ -47,9 +47,9 @@ class Release:
         return {"ETCD_EMULATED_VERSION": self.emulated} if self.emulated else {}
 
     def run_by(self, member):
-        """Has a stopped member continue as this release."""
+        """Configures a stopped member to run this release."""
         member.binary, member.environment = self.etcd, self.environment
-        # 3.6 does not read a log with v2 requests, and /health of 3.5 is one.
+        # etcd 3.6 cannot read a WAL with v2 requests, and /health of 3.5 makes such a request.
         member.has_v2 = self.is_ours
         return member
 

@@ -31,7 +31,7 @@ UNAVAILABLE = re.compile(r"etcdserver: (request timed out(, possibly due to (pre
 
 
 class Share:
-    """What one client library has to do; `full` is for runs by hand."""
+    """The numbers of watches, leases and locks of one client library. FULL is for manual runs."""
 
     def __init__(self, watches, leases, locks):
         self.watches, self.leases, self.locks = watches, leases, locks
@@ -42,8 +42,8 @@ BRIEF = {"etcdctl": Share(20, 2, 2), "etcd3": Share(10, 2, 1), "aetcd": Share(10
 
 
 class Etcdctl:
-    """Programs with etcd's own library: etcdctl for everything but writes, and a proxy that hands on
-    writes through a client that lives as long as a service's."""
+    """The clients that use etcd's Go library. etcdctl does everything but the writes. These go through etcd's gRPC
+    proxy, whose client is long-lived, like that of a service."""
 
     def __init__(self, cluster, share, revision, keys):
         self.endpoints = ",".join(member.client for member in cluster.members)
@@ -70,7 +70,7 @@ class Etcdctl:
         self.writer = threading.Thread(target=self.write, args=(port,), daemon=True)
 
     def start(self, *words, take=lambda line: None):
-        """An etcdctl that is not expected to end."""
+        """Starts an etcdctl command that is not expected to end."""
         process = self.run(
             [v3_reference.ETCDCTL35, "--endpoints", self.endpoints, *words], subprocess.PIPE)
 
@@ -180,7 +180,7 @@ class Rolling:
             lambda: len(found := self.leased()) == self.expected and found, 20, "leases and locks")
 
     def leased(self):
-        """The keys that live as long as their leases."""
+        """Returns the keys that live as long as their leases."""
         with Client(self.cluster.members[0].client) as client:
             return {(kv.key, kv.create_revision)
                     for kv in client.get("\0", range_end="\0").kvs if kv.lease}
@@ -197,7 +197,7 @@ class Rolling:
             return {kv.key.decode(): kv.version for kv in client.prefix("w/").kvs}
 
     def problems(self):
-        """What went wrong, one line each, and the reports of the programs."""
+        """Returns what went wrong, one line each, and the reports of the programs."""
         problems = []
         reports = {}
         known = self.versions()
@@ -223,7 +223,7 @@ class Rolling:
 
 
 def run(shares, rounds):
-    """Problems, reports of the programs, and the seconds that members took to stop."""
+    """Returns the problems, the reports of the clients, and the seconds that each member took to stop."""
     with harness.Cluster(3) as cluster:
         rolling = Rolling(cluster, shares)
         try:

@@ -55,7 +55,7 @@ class Etcd3:
 
 
 class Aetcd:
-    """Its coroutines run on a loop of their own thread."""
+    """An aetcd client, whose coroutines run on an event loop in a separate thread."""
     loop = None
 
     def __init__(self, port):
@@ -97,7 +97,7 @@ class Aetcd:
 
 
 def is_retried(error):
-    """Whether programs take the error for one of the connection."""
+    """Returns whether applications treat the error as a connection failure, and retry."""
     if isinstance(error, grpc.RpcError):
         return error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
     return type(error).__name__ in ("ConnectionFailedError", "ConnectionTimeoutError",
@@ -110,21 +110,21 @@ class Program:
         self.lock = threading.Lock()
         self.port = random.randrange(len(ports))
         self.connection = library(ports[self.port])
-        # Of every watched key: version and revision of the last event.
+        # The version and the revision of the last event of each watched key.
         self.seen = {}
-        # Of every watched key, what marks its last watch: libraries report some failures twice.
+        # A marker of the latest watch of each key, because libraries report some failures twice.
         self.watching = {}
         self.gaps, self.errors = [], []
         self.writes = self.interrupted = 0
         self.lost = queue.Queue()
 
     def call(self, what):
-        """Asks one member after the other until one answers."""
+        """Retries the call on one member after the other, until it succeeds."""
         while True:
             connection = self.connection
             try:
                 return what(connection)
-            except Exception as error:  # whatever the library makes of it
+            except Exception as error:  # Each library has its own exception types.
                 self.failed(connection, error)
                 time.sleep(PAUSE_SECONDS)
 
@@ -146,7 +146,7 @@ class Program:
                 if self.watching[key] is not mark:
                     return None
                 if not isinstance(events, list):
-                    # On the library's own thread, which must not wait for it.
+                    # This runs on the library's thread, which must not block, so another thread restarts the watch.
                     return self.lost.put((key, connection, events))
                 for version, revision in events:
                     if version != self.seen[key][0] + 1:

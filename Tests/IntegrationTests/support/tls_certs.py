@@ -1,4 +1,4 @@
-"""Authorities and certificates for tests, made by openssl. Keys are small and fast (P-256)."""
+"""CAs and certificates for tests, made by openssl. Keys are small and fast (P-256)."""
 
 import os
 import subprocess
@@ -25,7 +25,7 @@ class Pair:
                               capture_output=True, text=True, check=True).stdout.strip()
 
     def install(self, other):
-        """Takes over the files of another pair, as a rotation does: each replaced as a whole."""
+        """Replaces each file atomically with that of another pair, as a certificate rotation does."""
         for source, target in ((other.key, self.key), (other.cert, self.cert)):
             with open(source, "rb") as file:
                 content = file.read()
@@ -35,7 +35,7 @@ class Pair:
 
 
 class Authority:
-    """A certificate authority with a list of what it has revoked."""
+    """A CA with a certificate revocation list."""
 
     def __init__(self, directory, name, parent=None, usage=""):
         self.directory = str(directory)
@@ -78,7 +78,7 @@ default_crl_days = 30
                      "-CAcreateserial", "-out", f"{name}.pem", "-days", "5", "-extfile",
                      f"{name}.ext", directory=self.directory)
         else:
-            # Only this command can sign for any time.
+            # Only `openssl ca` can set arbitrary validity dates.
             self._write(f"{name}.cnf", f"""[ca]
 default_ca = own
 [own]
@@ -99,7 +99,7 @@ commonName = optional
         return Pair(self.directory, name)
 
     def leaf(self, name, cn=None, san="", usage="clientAuth", dates=None, with_chain=False):
-        """`cn` is `name` unless given; `san` and `usage` as openssl writes them, or empty."""
+        """Issues a certificate. `cn` defaults to `name`. `san` and `usage` are in openssl's syntax, or empty."""
         extensions = ["basicConstraints=critical,CA:FALSE"]
         if usage:
             extensions.append(f"extendedKeyUsage={usage}")
@@ -112,7 +112,7 @@ commonName = optional
         return pair
 
     def revoke(self, *pairs, der=True):
-        """Writes the list of all that has been revoked, these included, as one new file."""
+        """Revokes the certificates, and replaces the file of the revocation list atomically."""
         for pair in pairs:
             _openssl("ca", "-config", f"{self.name}.cnf", "-revoke", pair.cert, "-keyfile",
                      self.key, "-cert", self.cert, directory=self.directory)

@@ -1,4 +1,4 @@
-"""A member whose ports speak TLS, and questions asked of it with one certificate or another."""
+"""A member that serves TLS, and clients that call it with a chosen certificate."""
 
 import os
 import re
@@ -17,8 +17,8 @@ CTL = ETCDCTL35 if HAVE35 else ETCDCTL34
 
 
 class SecureMember(harness.Member):
-    """Clients are served with TLS on `secure` and, so that the rest of the harness works, without
-    on `client`. Members use TLS if `peer_flags` says so."""
+    """A member that serves clients with TLS on `secure`, and without TLS on `client` for the rest of the harness. Its
+    peer port uses TLS if there are `peer_flags`."""
 
     def __init__(self, name, binary=None, client_flags=(), peer_flags=(), flags=(), metrics=False,
                  **rest):
@@ -29,7 +29,7 @@ class SecureMember(harness.Member):
         self.flags = [*client_flags, *peer_flags, *flags]
         if metrics:
             self.flags += ["--listen-metrics-urls", self.metrics]
-        # Debian's program otherwise writes its log in the form of old.
+        # Without this flag, Debian's etcd uses its old log format.
         if self.binary == harness.REFERENCE:
             self.flags += ["--logger", "zap"]
 
@@ -50,7 +50,7 @@ def authority_flags(authority, pair, peer=False, auth=True):
 
 
 def curl(url, *words, ca=None, pair=None, seconds=8):
-    """Status, version of HTTP and body; the status is `None` when there was no answer."""
+    """Returns the status, the HTTP version and the body. The status is None if there was no response."""
     command = ["curl", "-s", "-w", "\n%{http_code} %{http_version}", "--max-time", str(seconds),
                *words]
     command += ["--cacert", ca] if ca else ["-k"]
@@ -72,7 +72,7 @@ def etcdctl(url, *words, ca=None, pair=None, seconds=20):
 
 
 def served_serial(url):
-    """The serial number of the certificate that a new connection is shown."""
+    """Returns the serial number of the certificate that the server presents to a new connection."""
     place = url.removeprefix("https://")
     done = subprocess.run(["openssl", "s_client", "-connect", place], input="", text=True,
                           capture_output=True, timeout=20)

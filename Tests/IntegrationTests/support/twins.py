@@ -1,14 +1,13 @@
-"""Two single members, the reference and ours, that believe to have the same name and URLs, so that
-their ids and every answer are equal."""
+"""Two single members, etcd and ours, that advertise the same name and URLs, so that their IDs and
+responses are equal."""
 
 import harness
 import rawhttp
 
 
 def settle(members, **arguments):
-    """Waits until all count the same changes of the store: the first version is one, and a member
-    whose start takes long proposes it, or publishes itself, more than once. The arguments are for
-    each request."""
+    """Makes the v2 store index equal on all members. The index also counts the cluster version and the member's
+    attributes, which a member with a slow startup proposes more than once. The arguments apply to each request."""
     def version(member):
         return member.request("GET", "/version", **arguments).json()["etcdcluster"]
 
@@ -24,8 +23,7 @@ def settle(members, **arguments):
 
 
 class Pair:
-    """Two single members that believe to have the same URLs. Without a reference, or without ours,
-    the other one alone."""
+    """Two single members that advertise the same URLs. If `reference` or `ours` is None, only one member runs."""
 
     def __init__(self, reference, ours=harness.OURS, advertised=None, cors="*"):
         """`cors` is the default of etcd, not ours."""
@@ -62,7 +60,7 @@ class Pair:
             member.close()
 
     def send(self, member, case):
-        """The answer; what breaks the connection counts as an answer of its own."""
+        """Returns the response to a case. A broken connection counts as a special response."""
         data = case.encoded()
         data = data.replace(b"{id}", self.id.encode())
         if b"{peer}" in data:
@@ -77,5 +75,5 @@ class Pair:
             return rawhttp.Response(f"no answer: {type(error).__name__}", [])
 
     def both(self, scenario):
-        """scenario(member) on the reference and on ours, one after the other."""
+        """Runs scenario(member) on the reference and then on ours, and returns both results."""
         return scenario(self.theirs), scenario(self.ours)

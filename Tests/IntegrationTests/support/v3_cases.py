@@ -1,4 +1,4 @@
-"""One line of a table of v3 requests: what is sent, and how strictly the answers are compared. The
+"""One line of a table of v3 requests: what is sent, and how strictly the responses are compared. The
 same lines go out as gRPC calls and through the JSON gateway."""
 
 import dataclasses
@@ -8,7 +8,7 @@ import v3_messages
 
 @dataclasses.dataclass(frozen=True)
 class Ref:
-    """A value that each server chose itself, kept from an earlier answer."""
+    """A value that each server chose itself, kept from an earlier response."""
     name: str
 
 
@@ -28,7 +28,7 @@ class Case:
     metadata: tuple = ()
     timeout: float = 20.0
     gateway: bool = True
-    # A key that goes away soon after the answer: the next case waits for that.
+    # A key that goes away soon after the response: the next case waits for that.
     vanishing: str = ""
 
     def __str__(self):
@@ -36,7 +36,7 @@ class Case:
         return f"{self.method} {self.fields!r:.300}{note}"
 
     def message(self, state):
-        """The request, with what `state` holds in the places of references."""
+        """Returns the request, with what `state` holds in the places of references."""
         method = v3_messages.METHODS[self.method]
         return v3_messages.build(method.request, resolved(self.fields, state))
 
@@ -52,7 +52,7 @@ def resolved(value, state):
 
 
 def case(method, note="", **more):
-    """A case from keyword arguments: those that are no settings of Case are fields."""
+    """Returns a case from keyword arguments: those that are no settings of Case are fields."""
     settings = {name: more.pop(name) for name in
                 ("strict", "save", "hide", "unordered", "metadata", "timeout", "gateway",
                  "vanishing")

@@ -1,6 +1,6 @@
-"""A gRPC client for tests of the v3 API: calls by name with dictionaries as requests, answers with
-code, message and every field, streams that record what comes. No client library beyond grpcio, so
-that bytes which are no message can be sent as well."""
+"""A gRPC client for tests of the v3 API. It calls methods by name, takes dictionaries as requests,
+returns the status with each response, and records the messages of streams. It uses only grpcio, so that
+it can also send malformed bytes."""
 
 import os
 import pathlib
@@ -26,7 +26,7 @@ OPTIONS = [
 
 
 class Answer:
-    """What one call gave: `code` as a name, the error's message, and the response or None."""
+    """The result of a call: the name of its status code, the error message, and the response or None."""
 
     def __init__(self, code, message="", response=None, raw=b"", trailers=()):
         self.code, self.message, self.response = code, message, response
@@ -40,14 +40,14 @@ class Answer:
         return f"{self.code} {self.message!r}\n{self.response}"
 
     def __getattr__(self, name):
-        """Fields of the response, directly."""
+        """Returns a field of the response."""
         if self.response is None:
             raise AttributeError(f"{name} (the answer was {self.code} {self.message!r})")
         return getattr(self.response, name)
 
 
 def failed(error):
-    """The answer that an error of grpcio stands for."""
+    """Converts an error of grpcio to an Answer."""
     trailers = [(key, value) for key, value in (error.trailing_metadata() or ())]
     return Answer(error.code().name, error.details() or "", trailers=trailers)
 
@@ -57,8 +57,8 @@ def target_of(url):
 
 
 def credentials(authority, pair):
-    """Those of a client that trusts this authority and presents this certificate (tls_certs.py).
-    Their attribute `flags` says the same to a command."""
+    """Returns the credentials of a client that trusts this CA and presents this certificate (tls_certs.py). Their
+    attribute `flags` has the equivalent flags for a command."""
     made = grpc.ssl_channel_credentials(
         *(pathlib.Path(path).read_bytes() for path in (authority.cert, pair.key, pair.cert)))
     made.flags = [f"--cacert={authority.cert}", f"--cert={pair.cert}", f"--key={pair.key}"]
@@ -66,7 +66,7 @@ def credentials(authority, pair):
 
 
 class Stream:
-    """A running stream. What arrives is kept until somebody takes it."""
+    """An open stream. It queues the received messages until the test reads them."""
 
     def __init__(self, client, method, requests=(), metadata=(), timeout=None):
         self.method = METHODS[method] if isinstance(method, str) else method
@@ -103,7 +103,7 @@ class Stream:
             self.incoming.put(failed(error))
 
     def send(self, fields):
-        """A request as a dictionary, or ready bytes."""
+        """Sends a request, which is a dictionary or encoded bytes."""
         raw = fields if isinstance(fields, bytes) else build(
             self.method.request, fields).SerializeToString()
         self.outgoing.put(raw)
@@ -112,7 +112,7 @@ class Stream:
         self.outgoing.put(None)
 
     def next(self, seconds=SECONDS):
-        """The next message, or the Answer that ended the stream; fails when nothing comes."""
+        """Returns the next message, or the Answer that ended the stream; fails when nothing comes."""
         try:
             item = self.incoming.get(timeout=seconds)
         except queue.Empty:
@@ -121,12 +121,12 @@ class Stream:
         return item
 
     def silent(self, seconds):
-        """Whether nothing comes for `seconds`."""
+        """Returns whether nothing comes for `seconds`."""
         try:
             item = self.incoming.get(timeout=seconds)
         except queue.Empty:
             return True
-        # Keep the order: what came is the first to be taken.
+        # Puts the message back at the front, to keep the order.
         with self.incoming.mutex:
             self.incoming.queue.appendleft(item)
         return False
@@ -160,7 +160,7 @@ class Client:
         self.channel.close()
 
     def call(self, method, fields=None, metadata=(), timeout=SECONDS, compression=None, **more):
-        """A unary call; `fields` is a dictionary, ready bytes, or given as keyword arguments."""
+        """Makes a unary call. The request is a dictionary, encoded bytes, or the keyword arguments."""
         method = METHODS[method]
         if isinstance(fields, bytes):
             raw = fields
@@ -169,7 +169,7 @@ class Client:
         return self.raw(method.path, raw, method.response, metadata, timeout, compression)
 
     def raw(self, path, data, response=None, metadata=(), timeout=SECONDS, compression=None):
-        """A unary call of any path with any bytes."""
+        """Makes a unary call to any path, with any bytes."""
         start = self.channel.unary_unary(path, None, None)
         try:
             raw, call = start.with_call(data, metadata=list(metadata) or None, timeout=timeout,
@@ -183,7 +183,7 @@ class Client:
         return Stream(self, method, requests, **options)
 
     def watch(self, key, **fields):
-        """A stream with one watch; its `created` answer is already read and checked."""
+        """Opens a stream with one watch, and reads and checks its `created` response."""
         stream = self.stream("Watch", {"create_request": {"key": key, **fields}})
         created = stream.next()
         assert not isinstance(created, Answer), created
@@ -191,7 +191,7 @@ class Client:
         stream.created = created
         return stream
 
-    # Short forms used all over.
+    # Shortcuts for frequent calls, which must succeed.
     def put(self, key, value="", **more):
         return done(self.call("Put", key=key, value=value, **more))
 
@@ -199,7 +199,7 @@ class Client:
         return done(self.call("Range", key=key, **more))
 
     def value(self, key, **more):
-        """The value of one key; None when it is not there."""
+        """Returns the value of one key; None when it is not there."""
         kvs = self.get(key, **more).kvs
         return kvs[0].value if kvs else None
 
@@ -229,7 +229,7 @@ def done(answer):
 
 
 def prefix_end(key):
-    """The range_end that makes `key` a prefix."""
+    """Returns the range_end that makes `key` a prefix."""
     data = bytearray(v3_messages.as_bytes(key))
     while data and data[-1] == 0xff:
         data.pop()

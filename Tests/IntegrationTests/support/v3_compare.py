@@ -1,6 +1,5 @@
-"""Two answers of the v3 API to one request, compared: code, message and every field, as gRPC or as
-JSON of the gateway. Only what cannot be equal is taken out; the reasons stand here and in the
-tables."""
+"""Compares two responses of the v3 API to one request: code, message and every field, as gRPC or as JSON of the
+gateway. Only fields that cannot be equal are ignored, with the reasons given here and in the tables."""
 
 import difflib
 import json
@@ -10,10 +9,10 @@ from google.protobuf import text_format
 
 import compare
 
-# Fields of answers that depend on the process, with the reason.
+# Fields of responses that depend on the process, with the reason.
 HIDDEN = {
     "Status": ("version", "dbSize", "dbSizeInUse", "raftIndex", "raftAppliedIndex"),
-    # Covers whole buckets, among them values that depend on the number of log entries.
+    # Covers whole buckets, among them values that depend on the number of Raft log entries.
     "Hash": ("hash",),
     # Random.
     "Authenticate": ("token",),
@@ -22,7 +21,7 @@ HIDDEN = {
 TTL_SLACK_SECONDS = 30
 SHOWN_BYTES = 400
 
-# Texts of the libraries underneath, not of etcd: the part that is promised stays.
+# These errors come from etcd's libraries, so only their stable prefixes are compared.
 LIBRARY_TEXTS = [
     (re.compile(r"(grpc: error unmarshalling request: ).*", re.S), r"\1CAUSE"),
     (re.compile(r"(grpc: failed to unmarshal the received message).*", re.S), r"\1 CAUSE"),
@@ -34,7 +33,7 @@ def hidden_in(case):
 
 
 def hide(message, path, found):
-    """Takes a field out and leaves a line that says whether it was there."""
+    """Clears a field, and adds a line to `found` that says whether it was set."""
     name, _, rest = path.partition(".")
     if rest:
         if message.HasField(name):
@@ -56,14 +55,13 @@ def tidy(text):
 
 
 def ended_by_deadline(answer):
-    """The client and the server both end a call at its deadline; in etcd the server's end, when it is
-    the faster one, is an error of no particular code."""
+    """Both the client and the server end a call at its deadline. If etcd's server is first, the code is UNKNOWN."""
     return answer.code == "DEADLINE_EXCEEDED" or (
         answer.code == "UNKNOWN" and "deadline exceeded" in answer.message)
 
 
 def lines_of(case, answer):
-    """The lines that are compared."""
+    """Returns the lines that are compared."""
     lines = [f"{answer.code} {tidy(answer.message)!r}"]
     if case.strict == "code":
         return [answer.code]
@@ -90,7 +88,7 @@ REVISIONS = ("revision", "create_revision", "mod_revision", "compact_revision", 
 
 
 def revisions_of(message):
-    """(message, field) of every revision in an answer."""
+    """Yields the message and the field name of every revision in a response."""
     for field, value in message.ListFields():
         if field.message_type is not None:
             items = value if not hasattr(value, "DESCRIPTOR") else [value]
@@ -115,7 +113,7 @@ class Drift:
         return revision
 
     def apply(self, theirs, ours):
-        """Shifts the revisions of our answer, then looks at how far the two are apart."""
+        """Shifts the revisions of our response, then looks at how far the two are apart."""
         pair = [answer.response for answer in (theirs, ours)]
         if not ours.ok or not self.has_header(pair[1]):
             return
@@ -134,7 +132,7 @@ class Drift:
 
 
 def equal_ttl(theirs, ours):
-    """Makes remaining TTLs equal that differ by no more than time passing."""
+    """Makes two remaining TTLs equal if the time between the requests explains their difference."""
     for one, two in ((theirs, ours),):
         if one.ok and two.ok and abs(one.response.TTL - two.response.TTL) <= TTL_SLACK_SECONDS:
             two.response.TTL = one.response.TTL
@@ -142,7 +140,7 @@ def equal_ttl(theirs, ours):
 
 
 def difference(case, theirs, ours):
-    """Lines of a diff, - the reference and + ours; empty when equal."""
+    """Returns the lines of a diff, with - for the reference and + for ours. It is empty for equal responses."""
     if case.method == "LeaseTimeToLive":
         equal_ttl(theirs, ours)
     return diff(lines_of(case, theirs), lines_of(case, ours))
@@ -170,7 +168,7 @@ def compact(value):
 
 
 def json_lines_of(case, response, other):
-    """Status, headers, and the JSON after hiding; a body that is no JSON as it is."""
+    """Returns the status, the headers, and the JSON without hidden fields. Any other body stays as it is."""
     lines = [response.status_line, *compare.header_lines(response, timed=True)]
     lines = [line for line in lines if not line.startswith("Content-Length: ")]
     if case.strict == "code":

@@ -1,4 +1,4 @@
-"""Fills a member with v3 data of every kind and takes a picture of all that a client can see, so
+"""Fills a member with v3 data of every kind and reads all that a client can see, so
 that two servers can be compared."""
 
 import random
@@ -12,7 +12,7 @@ AT_ONCE = 64
 
 
 def fill(client, seed=1, count=300):
-    """Puts, deletes, transactions, leases, odd keys and values, a compaction."""
+    """Writes puts, deletions, transactions, leases, unusual keys and values, and a compaction."""
     chance = random.Random(seed)
     first = 1000 * seed
     for number in range(4):
@@ -42,7 +42,7 @@ def fill(client, seed=1, count=300):
 
 
 def bulk(client, count, prefix="bulk/", keys=1000, value="v"):
-    """`count` writes, many at once on one connection."""
+    """Makes `count` writes, many at once on one connection."""
     method = v3_messages.METHODS["Put"]
     start = client.channel.unary_unary(method.path, None, None)
     under_way = []
@@ -59,7 +59,7 @@ def bulk(client, count, prefix="bulk/", keys=1000, value="v"):
 
 
 def picture(client, serializable=False):
-    """All keys with all their fields, the revision, the hash of the history, the leases."""
+    """Returns all keys with all their fields, the revision, the hash of the history, the leases."""
     answer = client.get(b"\0", range_end=b"\0", serializable=serializable)
     hashed = client.hash_kv(answer.header.revision)
     leases = sorted(lease.ID for lease in done(client.call("LeaseLeases")).leases)
@@ -73,5 +73,5 @@ def picture(client, serializable=False):
 
 
 def values(pictured):
-    """Returns the values of a picture by their keys."""
+    """Returns the values in a result of `visible_state`, by their keys."""
     return {kv.key: kv.value for kv in map(v3_messages.MESSAGE["KeyValue"].FromString, pictured["keys"])}

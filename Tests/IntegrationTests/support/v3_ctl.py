@@ -1,5 +1,5 @@
-"""Running the two releases of etcdctl against members, and their output without what must differ:
-URLs, ids that servers choose, times, sizes, positions in the log."""
+"""Runs two releases of etcdctl against members, and normalizes the parts of their output that must differ: URLs, IDs
+that servers choose, times, sizes and Raft indexes."""
 
 import re
 import signal
@@ -13,7 +13,7 @@ FORMATS = ("simple", "json", "fields", "table")
 RULES = [(re.compile(pattern), text) for pattern, text in [
     (r"\b\d+(\.\d+)?(ns|µs|ms|s)\b(?!\()", "TIME"),
     (r"\b\d+(\.\d+)? [kMG]?B\b", "SIZE"),
-    # The server's release, where it is told.
+    # The server version.
     (r'("version":|"Version" : |, |\| +)"?3\.\d\.\d+"?', r"\1VERSION"),
     (r'"(dbSize|dbSizeInUse|raftIndex|raftAppliedIndex|totalSize)":\d+', r'"\1":N'),
     (r'"(DBSize|DBSizeInUse|RaftIndex|RaftAppliedIndex|Size)" : \d+', r'"\1" : N'),
@@ -30,7 +30,7 @@ LOG_LINE = re.compile(r'\{"level"|\d{4}-\d\d-\d\dT')
 
 
 def no_logs(text):
-    """Without lines of logs, and without the stack of a tool that panicked."""
+    """Returns the text without log messages, and without the stack trace of a panic."""
     lines = [line for line in text.splitlines() if not LOG_LINE.match(line)]
     for number, line in enumerate(lines):
         if line.startswith("panic: "):
@@ -39,12 +39,12 @@ def no_logs(text):
 
 
 class Ctl:
-    """One server (or several members of it) as the tools see it. Ids that the server chose are
+    """One server (or several members of it) as the tools see it. IDs that the server chose are
     taken from outputs and replaced in all later ones. A tool is a key of TOOLS or a path."""
 
     def __init__(self, members, listed=()):
         self.members = members
-        # Pairs of text: ids of members and the like.
+        # Texts with their replacements, such as the IDs of members.
         self.words = [(old, new) for old, new in listed]
         for number, member in enumerate(members):
             for url, word in ((member.client, "CLIENT"), (member.peer, "PEER")):
@@ -65,7 +65,7 @@ class Ctl:
         return [TOOLS.get(tool, tool), "--endpoints", self.endpoints, *filled]
 
     def run(self, tool, *words, data=None, seconds=30):
-        """Exit code and tidy lines."""
+        """Runs a command, and returns its exit code and the normalized lines of its output and errors."""
         done = subprocess.run(
             self.words_for(tool, words), timeout=seconds,
             input=(data or "").encode(), capture_output=True)
@@ -75,7 +75,7 @@ class Ctl:
                 self.tidy(no_logs(done.stderr.decode(errors="backslashreplace"))))
 
     def learn(self, text):
-        """Ids of leases in an answer to `lease grant`."""
+        """Remembers the lease IDs in the output of `lease grant`."""
         for pattern, base in ((r"lease ([0-9a-f]+) granted", 16), (r'"ID":(\d+),"TTL":', 10),
                               (r'"ID" : ([0-9a-f]{16})\n"TTL" : ', 16),
                               (r'"ID" : (\d+)\n"TTL" : ', 10)):
@@ -94,11 +94,11 @@ class Ctl:
         return text.splitlines()
 
     def start(self, tool, *words, stdin=subprocess.DEVNULL):
-        """A command that runs until it is stopped; its output is read line by line."""
+        """Starts a command that runs until it is stopped. The caller reads its output line by line."""
         return subprocess.Popen(
             self.words_for(tool, words), stdin=stdin, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, bufsize=1,
-            # Whoever runs the tests in the background has them ignore interrupts.
+            # A shell that runs the tests in the background makes them ignore SIGINT.
             preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
 
 

@@ -270,7 +270,7 @@ def _add_field(message, text, enums):
 
 
 def _file(table, enum_table):
-    """A table of messages and one of enums as one file descriptor."""
+    """Returns a table of messages and one of enums as one file descriptor."""
     file = descriptor_pb2.FileDescriptorProto(name="v3.proto", package=PACKAGE, syntax="proto3")
     enum_lines = [line.split() for line in enum_table.split("\n") if line]
     enums = {words[0].rpartition(".")[2]: words[0] for words in enum_lines}
@@ -290,7 +290,7 @@ def _file(table, enum_table):
 
 
 def classes(table, enum_table=""):
-    """The messages of a table as classes, by name."""
+    """Returns the messages of a table as classes, by name."""
     pool = descriptor_pool.DescriptorPool()
     pool.AddSerializedFile(_file(table, enum_table).SerializeToString())
     descriptor = pool.FindFileByName("v3.proto")
@@ -351,11 +351,11 @@ def scalar(field, value):
 
 
 def build(kind, fields=None):
-    """A message of the class (or of the class with that name)."""
+    """Returns a message of the class (or of the class with that name)."""
     kind = MESSAGE[kind] if isinstance(kind, str) else kind
     return fill(kind(), fields or {})
 
 
 def as_json(message):
-    """What a client of the gateway would send: proto names, 64-bit numbers as strings."""
+    """Returns what a client of the gateway would send: proto names, 64-bit numbers as strings."""
     return json_format.MessageToDict(message, preserving_proto_field_name=True)

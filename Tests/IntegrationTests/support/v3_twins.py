@@ -1,5 +1,5 @@
-"""Our member and etcd 3.5 with equal ids, spoken to over gRPC and over the JSON gateway, case by
-case; what each chose itself (lease ids, keys of locks) is remembered for each."""
+"""Sends the same requests to our member and to etcd 3.5, which have equal IDs, over gRPC and over the JSON gateway.
+Values that a server chooses, such as lease IDs and lock keys, are remembered for each server."""
 
 import json
 
@@ -14,7 +14,7 @@ from v3_messages import METHODS, as_json
 from v3_reference import ETCD35
 
 
-# Not at the same path on both.
+# The methods that do not have the same gateway path in both programs.
 NOT_IN_GATEWAY = {"Health.Check", "Health.Watch",
                   # In etcd 3.5 the path of Hash shadows its own.
                   "HashKV"}
@@ -52,7 +52,7 @@ class Twins(twins.Pair):
             client = self.clients[member] = Client(member.client)
             listed = client.call("MemberList").members
             self.states[member] = {"member": listed[0].ID, "peer": self.peer}
-            # The version of the cluster is one more entry in the log.
+            # The version of the cluster is one more entry in the Raft log.
             harness.eventually(
                 lambda m=member: m.cluster_version().startswith("3."), 20, "a cluster version")
         return self
@@ -63,7 +63,7 @@ class Twins(twins.Pair):
         super().close()
 
     def empty(self):
-        """Removes everything but the members, so that cases can share servers. Returns the revision,
+        """Deletes everything but the members, so that cases can share servers. Returns the revision,
         which is the same on both; the next write has the one after it."""
         clients = [self.clients[member] for member in self.members]
         for client in clients:
@@ -85,7 +85,7 @@ class Twins(twins.Pair):
             self.clients[member].call("Put", key="fence")
 
     def call(self, member, case):
-        """The answer of one member over gRPC."""
+        """Returns the response of one member over gRPC."""
         self.fence(member, case)
         state = self.states[member]
         try:
@@ -97,7 +97,7 @@ class Twins(twins.Pair):
         if answer.ok:
             self.remember(member, case, answer.response)
         if case.vanishing:
-            # Who gives up a wait is answered at once; what it left is removed after that.
+            # A call that stops waiting returns at once, and the member deletes its key afterwards.
             client = self.clients[member]
             harness.eventually(lambda: not client.get(case.vanishing).kvs, 20,
                                f"{case.vanishing} is gone")
@@ -111,7 +111,7 @@ class Twins(twins.Pair):
             self.states[member][name] = value
 
     def post(self, member, case):
-        """The answer of one member through the gateway."""
+        """Returns the response of one member through the gateway."""
         self.fence(member, case)
         method = METHODS[case.method]
         try:
@@ -127,7 +127,7 @@ class Twins(twins.Pair):
         return response
 
     def respond(self, member, case, through):
-        """The response of one member; None if the gateway has no such request."""
+        """Returns the response of one member; None if the gateway has no such request."""
         if through == "grpc":
             return self.call(member, case)
         if not case.gateway or case.method in NOT_IN_GATEWAY:
@@ -135,7 +135,7 @@ class Twins(twins.Pair):
         return self.post(member, case)
 
     def run(self, cases, through="grpc"):
-        """Sends all to both; returns the differences as text."""
+        """Sends all cases to both members, and returns the differences as text."""
         differences = Differences(through)
         for number, case in enumerate(cases):
             theirs, ours = (self.respond(member, case, through) for member in self.members)
@@ -149,7 +149,7 @@ class Twins(twins.Pair):
 
 
 def send(member, target, body, headers=(), timeout=25, method="POST"):
-    """One request to the gateway; what breaks the connection counts as an answer of its own."""
+    """Sends one request to the gateway. A broken connection counts as a special response."""
     try:
         return rawhttp.request(member.address, method, target, headers=headers, body=body,
                                timeout=timeout)
@@ -163,7 +163,7 @@ def _skipped(missing):
 
 
 def verdict(found, total):
-    """The text for pytest.fail; empty when nothing was found."""
+    """Returns the text for pytest.fail; empty when nothing was found."""
     if not found:
         return ""
     title = f"{len(found)} of {total} answers differ (- etcd, + ours)"
@@ -171,7 +171,7 @@ def verdict(found, total):
 
 
 class Transcript:
-    """Plays a script on one member and writes down what comes."""
+    """Plays a script on one member, and records the responses."""
 
     QUIET_SECONDS = 0.4
 

@@ -1,5 +1,5 @@
-"""HTTP/2 by hand, for requests that no gRPC library would send: any headers, any bytes, any frames.
-Answers are headers, data and trailers as they came."""
+"""A raw HTTP/2 client, for headers, bytes and frames that no gRPC library would send. It returns the headers, data and
+trailers of a response unchanged."""
 
 import select
 import socket
@@ -20,7 +20,7 @@ def frame(kind, flags, stream, payload=b""):
 
 
 def settings(**values):
-    """A SETTINGS frame: table=1, push=2, streams=3, window=4, frame=5, headers=6."""
+    """Returns a SETTINGS frame: table=1, push=2, streams=3, window=4, frame=5, headers=6."""
     numbers = {"table": 1, "push": 2, "streams": 3, "window": 4, "frame": 5, "headers": 6}
     return frame(SETTINGS, 0, 0, b"".join(
         struct.pack(">HI", numbers[name], value) for name, value in values.items()))
@@ -31,12 +31,12 @@ def window(stream, increment):
 
 
 def message(data, compressed=0):
-    """A gRPC message with its five bytes in front."""
+    """Returns a gRPC message with its five bytes in front."""
     return bytes([compressed]) + struct.pack(">I", len(data)) + data
 
 
 def grpc_headers(path, **changes):
-    """The headers of a gRPC call; None leaves one out, underscores stand for dashes."""
+    """Returns the headers of a gRPC call; None leaves one out, underscores stand for dashes."""
     fields = {":method": "POST", ":scheme": "http", ":path": path, ":authority": "localhost",
               "content-type": "application/grpc", "te": "trailers"}
     for name, value in changes.items():
@@ -46,7 +46,7 @@ def grpc_headers(path, **changes):
 
 
 class Stream:
-    """What came on one stream."""
+    """The headers, data and trailers that have arrived on one stream."""
 
     def __init__(self):
         self.headers, self.data, self.trailers = [], b"", []
@@ -56,7 +56,7 @@ class Stream:
         return dict(self.trailers).get(name, dict(self.headers).get(name))
 
     def messages(self):
-        """The gRPC messages that are complete."""
+        """Returns the gRPC messages that are complete."""
         found, data = [], self.data
         while len(data) >= 5:
             size = struct.unpack(">I", data[1:5])[0]
@@ -79,7 +79,7 @@ class Connection:
         self.streams, self.pending = {}, b""
         self.goaway, self.pings, self.closed = None, [], False
         self.block = b""
-        # What we may send: on the connection, on a new stream, on each stream.
+        # The send windows: of the connection, of a new stream, and of each open stream.
         self.room, self.initial, self.rooms = 65535, 65535, {}
         if preface:
             self.send(preface + window(0, WIDE_WINDOW - 65535))
@@ -183,7 +183,7 @@ class Connection:
             stream.ended = True
 
     def obey(self, payload):
-        """The server's settings: only its window matters here."""
+        """Applies the server's settings, of which only the initial window size matters here."""
         for at in range(0, len(payload) - 5, 6):
             name, value = struct.unpack(">HI", payload[at:at + 6])
             if name == 4:
@@ -192,7 +192,7 @@ class Connection:
                 self.initial = value
 
     def finish(self, number, seconds=None):
-        """Reads until the stream is over; the stream."""
+        """Reads until the stream has ended, and returns the stream."""
         deadline = time.monotonic() + (seconds or self.timeout)
         stream = self.streams[number]
         while not (stream.ended or stream.reset is not None or self.closed):
@@ -202,7 +202,7 @@ class Connection:
         return stream
 
     def alive(self, seconds=5.0):
-        """Whether a ping is answered."""
+        """Returns whether a ping is answered."""
         self.pings.clear()
         self.send(frame(PING, 0, 0, b"are you?"))
         deadline = time.monotonic() + seconds
@@ -212,7 +212,7 @@ class Connection:
 
 
 def call(address, fields, body=b"", seconds=15.0, end=True):
-    """One request on a connection of its own: (stream, connection is still alive, goaway)."""
+    """Sends one request on a new connection. Returns the stream, and the server's GOAWAY if there was one."""
     with Connection(address, seconds) as wire:
         wire.headers(1, fields, end=end and not body)
         if body:

@@ -9,7 +9,7 @@ EVENT_SECONDS = 30.0
 
 
 class Watch:
-    """GET ?wait=true on a connection of its own; returns once the headers are here."""
+    """A v2 watch on its own connection. The constructor returns once the response headers have arrived."""
 
     def __init__(self, member, path, query="", timeout=EVENT_SECONDS):
         self.wire = rawhttp.Wire(member.address, timeout)
@@ -31,7 +31,7 @@ class Watch:
         return int(self.response.header("X-Etcd-Index"))
 
     def text(self):
-        """The bytes of the next event; b"" when the answer ended."""
+        """Returns the bytes of the next event; b"" when the response ended."""
         return self.wire.chunk()
 
     def event(self):
@@ -39,7 +39,7 @@ class Watch:
         return json.loads(data) if data else None
 
     def silent(self, seconds):
-        """Whether nothing comes for `seconds`."""
+        """Returns whether nothing comes for `seconds`."""
         return self.wire.silent(seconds)
 
 

@@ -4,11 +4,11 @@ Each directory has etcd, etcdctl and etcdutl of one release. The data is written
 folder with the version's name:
 
     member.zip    the data directory of a single member, with users and auth enabled
-    lowered.zip   the same of a member that is ready for the release before
+    lowered.zip   the same of a member that is ready for a downgrade
     cluster.zip   the directories of two voters and a learner, after a removal
     snapshot.zip  a file of `etcdctl snapshot save`
     restored.zip  the directory of one of three restored members, before their first Raft snapshot
-    streams.xz    what a leader sent to a member that joined, from its log and by a snapshot
+    streams.xz    what a leader sent to a member that joined, from its Raft log and by a snapshot
     answers.xz    the requests of v3_table_*.py and the server's responses"""
 
 import itertools
@@ -35,12 +35,12 @@ import v3_table_newer  # noqa: E402
 import v3_table_streams  # noqa: E402
 from v3_client import Client, done  # noqa: E402
 
-# Several disk snapshots, and a log that continues after the last one.
+# Several disk snapshots, and a WAL that continues after the last one.
 FLAGS = ["--snapshot-count", "100"]
 
 
 def member(directory, target):
-    """The directory of a single member, and a snapshot of it."""
+    """Records the data directory of a single member, and a snapshot of it."""
     one = harness.single(str(directory / "etcd"), FLAGS, name="one")
     try:
         with Client(one.client) as client:
@@ -61,7 +61,7 @@ def member(directory, target):
 
 
 def lowered(directory, target):
-    """The directory of a member whose cluster has been lowered by one minor version."""
+    """Records the data directory of a member whose cluster has been downgraded by one minor version."""
     one = harness.single(str(directory / "etcd"), FLAGS, name="lowered")
     try:
         major, minor = one.cluster_version().split(".")[:2]
@@ -81,7 +81,7 @@ def lowered(directory, target):
 
 
 def cluster(directory, target):
-    """The directories of two voters and a learner, killed at once."""
+    """Records the data directories of two voters and a learner, which are killed at once."""
     with harness.Cluster(0) as running, tempfile.TemporaryDirectory() as folder:
         first, second, removed, learner = members = [
             harness.Member(f"m{number}", str(directory / "etcd"), flags=FLAGS,
@@ -119,7 +119,7 @@ def cluster(directory, target):
 
 
 def restored(directory, target):
-    """The directory of a member whose cluster was restored from snapshot.zip."""
+    """Records the data directory of a member whose cluster was restored from snapshot.zip."""
     release = releases.Release(target.name, str(directory / "etcd"), str(directory / "etcdutl"))
     with harness.Cluster(0) as running, tempfile.TemporaryDirectory() as folder:
         recorded_data.unpack(target / "snapshot.zip", folder)
