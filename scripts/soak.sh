@@ -16,9 +16,9 @@ seeds() {
     scripts/swift.sh build -c release --product etcd-sim || return
     local first=$((10 ** 9 + RANDOM * 10 ** 6)) count=0 end=$((SECONDS + share))
     while ((SECONDS < end)); do
-        ran="$((count + 100)) seeds from $first, also with --damage and --operator"
-        for damage in "" --damage --operator; do
-            .build/release/etcd-sim --workers "$(nproc)" $damage --seeds 100 --first $((first + count)) || return
+        ran="$((count + 100)) seeds from $first, also with --corruption and --operator"
+        for mode in "" --corruption --operator; do
+            .build/release/etcd-sim --workers "$(nproc)" $mode --seeds 100 --first $((first + count)) || return
         done
         count=$((count + 100))
     done

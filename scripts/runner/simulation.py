@@ -6,7 +6,7 @@ import re
 import commands
 
 PROGRAM = ".build/release/etcd-sim"
-RUNS = ["--mutations --seeds 150", "--found-bugs --seeds 40", "--seeds 300", "--damage --seeds 200",
+RUNS = ["--mutations --seeds 150", "--found-bugs --seeds 40", "--seeds 300", "--corruption --seeds 200",
         "--operator --seeds 200"]
 # A run takes a minute, and several beside a build on a slow machine, unless a seed hangs.
 RUN_SECONDS = 900
@@ -19,7 +19,8 @@ def run(stage):
         print(output, end="")
         stage.passed += sum(map(int, re.findall(r"(?m)^(\d+) passed, \d+ failed$", output)))
         violations = re.findall(r"(?m)^etcd-sim (.*?--seed \d+): (.*)$", output)
-        for seed, violation in violations:
+        # The simulator prints each violation twice: at once, and at the end.
+        for seed, violation in dict.fromkeys(violations):
             stage.fail(violation, f"{PROGRAM} {seed} --verbose")
         others = re.findall(r"(?m)^(?:\w+: no checker has noticed it|these seeds have no .*)$", output)
         if error and not (error == "exit code 1" and (violations or others)):

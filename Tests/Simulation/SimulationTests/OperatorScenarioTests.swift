@@ -1,4 +1,4 @@
-//  Mistakes after which a member must keep its id and its files, in the simulator.
+//  Simulated operator mistakes after which a member must keep its ID and its data directory.
 
 import EtcdAdmission
 import EtcdDataDirectory
@@ -17,7 +17,7 @@ import Testing
 @testable import Simulator
 
 extension OperatorSimulation {
-    /// Lets this member lead, and take some writes.
+    /// Transfers the leadership to this member, and lets clients write for a second.
     func moveLeader(to number: Int) throws {
         let member = cluster.members[number]
         try #require(
@@ -44,7 +44,7 @@ extension OperatorSimulation {
         try #require(try wait { self[number].situation == situation }, "\(states)")
     }
 
-    /// Starts the machines on the volumes that they have booted without.
+    /// Mounts the volumes that were missing at boot, and restarts the machines.
     fileprivate func mountVolumes(of numbers: [Int]) throws {
         for number in numbers {
             stop(self[number])
@@ -63,7 +63,7 @@ extension OperatorSimulation {
         try #require(process.replica.v3.reader.compactRevision == revision)
     }
 
-    /// Checks that the cluster becomes whole without a step, a new id or a moved file.
+    /// Checks that the cluster recovers without an operator, a new member ID or a file moved aside.
     fileprivate func expectRecovery() throws {
         try recover()
         #expect(followed.isEmpty)
@@ -76,8 +76,10 @@ extension OperatorSimulation {
 
 @Suite("Mistakes that need no repair", .oneAtATime)
 struct OperatorScenarioTests {
-    /// Returns a cluster with users, whose members have no login, and whose last member leads.
-    private func formed(_ state: AdmissionSettings.ClusterState = .existing, voters: Int = 3) throws
+    /// Returns a cluster with authentication. Its members have no credentials, and the last one is
+    /// the leader.
+    private func bootstrapped(_ state: AdmissionSettings.ClusterState = .existing, voters: Int = 3)
+        throws
         -> OperatorSimulation
     {
         var plan = OperatorPlan()
@@ -85,8 +87,8 @@ struct OperatorScenarioTests {
         plan.voters = voters
         plan.hasUsers = true
         let run = try OperatorSimulation(plan, seed: 1)
-        try run.form()
-        for member in run.cluster.members { member.hasLogin = false }
+        try run.bootstrap()
+        for member in run.cluster.members { member.hasCredentials = false }
         try run.moveLeader(to: voters - 1)
         return run
     }
@@ -95,7 +97,7 @@ struct OperatorScenarioTests {
         "a member that is behind does not vote, also after a restart",
         arguments: [Mistake.putsOlderCopyBack, .empties])
     func abstention(mistake: Mistake) throws {
-        let run = try formed()
+        let run = try bootstrapped()
         run[0].settings.repairs = false
         // Only the first member and the leader get these writes.
         run.stop(run[1])
@@ -110,9 +112,9 @@ struct OperatorScenarioTests {
         try run.expectRecovery()
     }
 
-    @Test("what the peers have said ends when they are put back, too")
+    @Test("members with outdated data vote again once all data directories are outdated")
     func allArePutBack() throws {
-        let run = try formed()
+        let run = try bootstrapped()
         for member in run.cluster.members { member.settings.repairs = false }
         try run.make(.putsOlderCopyBack, on: [0, 1], inTurn: false)
         try run.expect(.lostQuorum, of: 0)
@@ -122,16 +124,16 @@ struct OperatorScenarioTests {
         try run.expectRecovery()
     }
 
-    @Test("with auto, a member asks for the next term itself")
+    @Test("with auto, a member that is behind requests a leadership transfer itself")
     func transfer() throws {
-        let run = try formed(.auto)
+        let run = try bootstrapped(.auto)
         try run.make(.putsOlderCopyBack, on: [0])
         try run.expectRecovery()
     }
 
-    @Test("with auto, it asks for another successor if the first one cannot take over")
+    @Test("with auto, a member requests a transfer to another voter if the first one fails")
     func transferToAnother() throws {
-        let run = try formed(.auto, voters: 5)
+        let run = try bootstrapped(.auto, voters: 5)
         let ids = try #require(run[4].process).replica.members.list.map(\.id)
         let first = try #require(ids.first { $0 != run[0].id && $0 != run[4].id })
         run.cluster.network.cutBoth(try #require(run.cluster.member(first)), run[4])
@@ -139,9 +141,9 @@ struct OperatorScenarioTests {
         #expect(try run.wait { run[0].isServing }, "\(run.states)")
     }
 
-    @Test("otherwise it waits and shows that in a metric, also if --replace is still set")
+    @Test("without auto, a member that is behind waits and sets a metric, even with --replace")
     func noTransfer() throws {
-        let run = try formed()
+        let run = try bootstrapped()
         run[0].settings.newcomer.replaces = run[0].name
         try run.make(.putsOlderCopyBack, on: [0])
         try run.expect(.behind, of: 0)
@@ -152,14 +154,14 @@ struct OperatorScenarioTests {
         #expect(text.contains("etcd_swift_waiting{situation=\"behind\"} 1"), "\(run.states)")
     }
 
-    /// Returns one member of ours and two of etcd, which have all booted without their volumes. No
-    /// history tells their empty cluster from the real one.
-    private func formedAgainBesideEtcd() throws -> OperatorSimulation {
+    /// Returns a cluster of one etcd-swift member and two etcd members, which have all booted
+    /// without their volumes. No lineage ID distinguishes this empty cluster from the real one.
+    private func bootstrappedAgainBesideEtcd() throws -> OperatorSimulation {
         var plan = OperatorPlan()
         plan.hasEtcd = true
         plan.needsSnapshots = true
         let run = try OperatorSimulation(plan, seed: 1)
-        try run.form()
+        try run.bootstrap()
         try run.pass(5_000)
         try run.make(.bootsWithoutVolume, on: [0, 1, 2], inTurn: false)
         try #require(try run.wait { run.cluster.members.allSatisfy(\.isServing) })
@@ -167,9 +169,9 @@ struct OperatorScenarioTests {
         return run
     }
 
-    @Test("with auto, a member with keys that the others never had asks for no election")
+    @Test("with auto, a member with keys that its peers never had requests no election")
     func onlyCopy() throws {
-        let run = try formedAgainBesideEtcd()
+        let run = try bootstrappedAgainBesideEtcd()
         try run.pass(10_000)
         run[0].settings.clusterState = .auto
         try run.mountVolumes(of: [0])
@@ -178,15 +180,17 @@ struct OperatorScenarioTests {
         #expect(run[0].lastReason.contains("never had the keys of this member"))
     }
 
-    @Test("each start looks for an earlier conflict again", arguments: [false, true])
+    @Test(
+        "each startup checks again whether the data conflicts with that of the peers",
+        arguments: [false, true])
     func earlierConflict(areVolumesBack: Bool) throws {
-        let run = try formedAgainBesideEtcd()
+        let run = try bootstrappedAgainBesideEtcd()
         try run.mountVolumes(of: [0])
         try run.expect(.otherData, of: 0)
         run.cluster.members.forEach(run.stop)
         try areVolumesBack ? run.mountVolumes(of: [1, 2]) : run.start([run[1], run[2]])
         try run.pass(12_000)
-        // After a compaction, no hash shows that the others have had its keys.
+        // After a compaction, no hash can prove that the peers once had this member's keys.
         if areVolumesBack { try run.compact() }
         try run.start([run[0]])
         if areVolumesBack { return try run.expectRecovery() }
@@ -196,13 +200,13 @@ struct OperatorScenarioTests {
         #expect(run[0].situation == .otherData, "\(run.states)")
     }
 
-    @Test("a member names its other data if an etcd follows the leader of the real data")
+    @Test("a member reports other-data if an etcd member follows the leader with the real data")
     func leftOutBesideEtcd() throws {
         var plan = OperatorPlan()
         plan.hasEtcd = true
         let run = try OperatorSimulation(plan, seed: 1)
         run[1].release = run[0].release
-        try run.form()
+        try run.bootstrap()
         try run.pass(5_000)
         run.stop(run[0])
         try run.make(.bootsWithoutVolume, on: [1, 2], inTurn: false)
@@ -215,9 +219,9 @@ struct OperatorScenarioTests {
         try run.expect(.otherData, of: 1)
     }
 
-    @Test("with the state new, an emptied member catches up if it has started before the others")
+    @Test("with the state new, an emptied member catches up if it starts before its peers")
     func emptiedBeforeOthers() throws {
-        let run = try formed(.new)
+        let run = try bootstrapped(.new)
         run.cluster.members.forEach(run.stop)
         try run.make(.empties, on: [0])
         try run.pass(1_000)
@@ -226,8 +230,8 @@ struct OperatorScenarioTests {
     }
 
     @Test("with the state new, emptied members do not vote when the quorum needs them")
-    func emptiedMajority() throws {
-        let run = try formed(.new)
+    func emptiedQuorum() throws {
+        let run = try bootstrapped(.new)
         run.cluster.members.forEach(run.stop)
         try run.make(.bootsWithoutVolume, on: [0])
         run.stop(run[0])
@@ -241,7 +245,7 @@ struct OperatorScenarioTests {
 
     @Test("a member without data does not give up on peers that are started a moment later")
     func startedTogether() throws {
-        let run = try formed()
+        let run = try bootstrapped()
         run.cluster.members.forEach(run.stop)
         run[0].disk.restore(from: SimulatedDisk())
         run[0].isRetired = false
@@ -254,14 +258,16 @@ struct OperatorScenarioTests {
 
     @Test("one of two voters catches up", arguments: [Mistake.putsOlderCopyBack, .empties])
     func twoVoters(mistake: Mistake) throws {
-        let run = try formed(voters: 2)
+        let run = try bootstrapped(voters: 2)
         try run.make(mistake, on: [0])
         try run.expectRecovery()
     }
 
-    @Test("a torn tail keeps no member out while another one is down", arguments: [1, 3, 5])
+    @Test(
+        "a member with a torn WAL tail serves again, even while another member is down",
+        arguments: [1, 3, 5])
     func tornTail(voters: Int) throws {
-        let run = try formed(voters: voters)
+        let run = try bootstrapped(voters: voters)
         if voters > 1 { run.stop(run[1]) }
         try run.tearTail(of: 0)
         #expect(try run.wait { run[0].isServing }, "\(run.states)")
@@ -269,11 +275,12 @@ struct OperatorScenarioTests {
         try run.expectRecovery()
     }
 
-    @Test("a repair waits for room", arguments: [Mistake.breaksLog, .breaksDatabase])
+    @Test(
+        "a repair waits for free disk space", arguments: [Mistake.corruptsWAL, .corruptsDatabase])
     func room(mistake: Mistake) throws {
-        let run = try formed()
+        let run = try bootstrapped()
         run.stop(run[0])
-        run[0].hasLogin = true
+        run[0].hasCredentials = true
         run[0].disk.capacity = run[0].disk.usedBytes + 1_000
         try run.make(mistake, on: [0])
         try run.expect(.corrupted, of: 0)
@@ -284,9 +291,10 @@ struct OperatorScenarioTests {
         #expect(run.followed.isEmpty)
     }
 
-    /// Returns three members, of which the first lists only itself, and leads.
+    /// Returns three members. The first one is the leader, and its `--initial-cluster` lists only
+    /// itself.
     private func grown(_ state: AdmissionSettings.ClusterState) throws -> OperatorSimulation {
-        let run = try formed(state, voters: 1)
+        let run = try bootstrapped(state, voters: 1)
         for _ in 0..<2 {
             let machine = run.cluster.addMachine()
             machine.settings.initialMembers = run.initialMembers(run.cluster.members)
@@ -298,16 +306,16 @@ struct OperatorScenarioTests {
         return run
     }
 
-    @Test("an emptied first member that lists only itself catches up if the others run")
+    @Test("an emptied first member that lists only itself catches up if its peers run")
     func firstMember() throws {
         let run = try grown(.new)
         try run.make(.empties, on: [0])
         try run.expectRecovery()
     }
 
-    // etcd panics, or takes the entries of the others on top of its own.
+    // etcd panics here, or appends the entries of its peers to its own.
     @Test(
-        "an emptied first member that lists only itself stops serving when the others call",
+        "an emptied first member that lists only itself stops serving when its peers connect",
         arguments: [AdmissionSettings.ClusterState.new, .auto])
     func secondCluster(state: AdmissionSettings.ClusterState) throws {
         let run = try grown(state)

@@ -1,4 +1,4 @@
-//  The linearizability check, with small histories.
+//  Tests the linearizability checker with short sequences of operations.
 
 import EtcdProto
 import RuntimeCore
@@ -6,7 +6,7 @@ import Simulator
 import TestSupport
 import Testing
 
-@Suite("Register histories", .oneAtATime)
+@Suite("Linearizability of registers", .oneAtATime)
 struct RegisterHistoryTests {
     private func operation(
         _ action: KVRegisterOperation.Action, _ times: ClosedRange<UInt64>,
@@ -24,7 +24,7 @@ struct RegisterHistoryTests {
         start + first...start + last
     }
 
-    @Test("a read during overlapping writes can return either")
+    @Test("a read during two overlapping writes can return either value")
     func overlapping() {
         let history = [
             operation(.put(Bytes("a")), at(0, 10), .written(2)),

@@ -14,7 +14,8 @@ import Testing
 
 @testable import Simulator
 
-/// Three members have formed a cluster. Then something happens, and the first one starts.
+/// One row of the table: a cluster has bootstrapped, something happens to it, and then its first
+/// member starts.
 private struct Row: Sendable, CustomTestStringConvertible {
     let name: String
     var state = AdmissionSettings.ClusterState.new
@@ -57,16 +58,16 @@ private struct Row: Sendable, CustomTestStringConvertible {
             try run.tearTail(of: 0)
         },
         Row(name: "repair", logs: "rebuilding the database") {
-            try $0.make(.breaksDatabase, on: [0])
+            try $0.make(.corruptsDatabase, on: [0])
         },
         Row(name: "repair", logs: "replaced the corrupted database") { run in
-            // The log of a restored cluster begins after its backup.
+            // The Raft log of a restored cluster begins after its backup.
             try run.make(.restoresOneBackup, on: [0, 1, 2], inTurn: false, token: "restored")
             try run.pass(4_000)
-            try run.make(.breaksDatabase, on: [0])
+            try run.make(.corruptsDatabase, on: [0])
         },
         Row(name: "replace", logs: "moved the corrupted files aside") {
-            try $0.make(.breaksLog, on: [0])
+            try $0.make(.corruptsWAL, on: [0])
         },
         Row(name: "locked") { run in
             let member = run.cluster.members[0]
@@ -75,8 +76,8 @@ private struct Row: Sendable, CustomTestStringConvertible {
             try run.start([member])
         },
         Row(name: "no-login", state: .auto) { run in
-            run.cluster.members[0].hasLogin = false
-            try run.make(.breaksLog, on: [0])
+            run.cluster.members[0].hasCredentials = false
+            try run.make(.corruptsWAL, on: [0])
         },
         Row(name: "wrong-settings", state: .existing) { run in
             for mistake in [Mistake.keepsOutdatedList, .empties] { try run.make(mistake, on: [0]) }
@@ -94,7 +95,7 @@ private struct Row: Sendable, CustomTestStringConvertible {
         },
         Row(name: "removed") { run in
             try run.make(.leavesForceSet, on: [1])
-            try run.takeMistakesBack()
+            try run.undoMistakes()
         },
         Row(name: "other-data") {
             try $0.make(.restoresOneBackup, on: [0], token: SimulatedCluster.token)
@@ -109,15 +110,15 @@ private struct Row: Sendable, CustomTestStringConvertible {
             try run.moveLeader(to: 1)
             try run.make(.putsOlderCopyBack, on: [0])
         },
-        Row(name: "lost-quorum") { try $0.make(.breaksLog, on: [0, 1], inTurn: false) },
-        Row(name: "damaged", voters: 1) { try $0.make(.breaksLog, on: [0]) },
+        Row(name: "lost-quorum") { try $0.make(.corruptsWAL, on: [0, 1], inTurn: false) },
+        Row(name: "damaged", voters: 1) { try $0.make(.corruptsWAL, on: [0]) },
         Row(name: "no-majority", state: .auto) {
             try $0.make(.empties, on: [0, 1], inTurn: false)
         },
     ]
 }
 
-@Suite("The table of starts", .oneAtATime)
+@Suite("The startup table of the manual", .oneAtATime)
 struct StartTableTests {
     @Test("the manual has these rows, and the situations in the order in which they are followed")
     func manual() throws {
@@ -137,17 +138,17 @@ struct StartTableTests {
         #expect(Row.all.filter { $0.logs == nil }.map(\.name) == Situation.allCases.map(\.rawValue))
     }
 
-    @Test("a member that is removed before it has received anything finds that out, and records it")
+    @Test("a member that is removed before it receives any entry detects and records its removal")
     func removalDuringJoin() throws {
         var plan = OperatorPlan()
         plan.clusterState = .auto
         plan.voters = 3
         let run = try OperatorSimulation(plan, seed: 1)
         let (first, second) = (run.cluster.members[0], run.cluster.members[1])
-        try run.form()
+        try run.bootstrap()
         let former = first.id
         try run.make(.empties, on: [0])
-        // Step by step, to stop it as soon as it has created its log.
+        // Run single steps, to stop the member as soon as it has created its WAL.
         let end = run.cluster.time.now + 60 * OperatorSimulation.second
         while [former, .none].contains(first.id) {
             try #require(try run.cluster.step(until: end) { _ in })
@@ -164,7 +165,9 @@ struct StartTableTests {
         #expect(RepairFiles(SimulatedMember.directory, in: first.disk).record.wasRemoved)
     }
 
-    @Test("a member does what its row says, and the step of that row helps", arguments: Row.all)
+    @Test(
+        "a member behaves as its row says, and the advice of that row solves the problem",
+        arguments: Row.all)
     fileprivate func row(_ row: Row) throws {
         var plan = OperatorPlan()
         plan.clusterState = row.state
@@ -172,7 +175,7 @@ struct StartTableTests {
         plan.hasUsers = row.name == "no-login"
         let run = try OperatorSimulation(plan, seed: 1)
         let first = run.cluster.members[0]
-        try run.form()
+        try run.bootstrap()
         first.logged = []
         try row.happens(run)
         if let text = row.logs {

@@ -1,11 +1,11 @@
-//  A simple model of users, roles and permissions. It applies the log; the permissions, responses
-//  and stores of members are compared with it.
+//  A simple model of users, roles and permissions. It applies the Raft log; the permissions,
+//  responses and stores of members are compared with it.
 
 import EtcdAuth
 import EtcdProto
 import RuntimeCore
 
-/// Depends only on the requests applied to it.
+/// The users and roles. Their state depends only on the applied requests.
 struct AuthModel: Hashable {
     struct Grant: Hashable {
         let kind: Permission.Kind
@@ -23,7 +23,7 @@ struct AuthModel: Hashable {
     }
 
     /// The keys that a request reads or writes.
-    struct Wish {
+    struct NeededPermission {
         let access: KeyAccess
         let key: Bytes
         let end: Bytes
@@ -39,13 +39,13 @@ struct AuthModel: Hashable {
     // MARK: permissions
 
     /// The error for a request of `sender`; `nil` if it is permitted.
-    func rejection(of wishes: [Wish], by sender: AuthInfo) -> String? {
+    func rejection(of needs: [NeededPermission], by sender: AuthInfo) -> String? {
         guard isEnabled else { return nil }
-        for wish in wishes {
-            if wish.isOfLease, adminPermissionError(by: sender) == nil { continue }
+        for need in needs {
+            if need.isOfLease, adminPermissionError(by: sender) == nil { continue }
             if sender.revision == 0 { return "etcdserver: user name is empty" }
             if sender.revision < revision { return "etcdserver: revision of auth store is old" }
-            if !allows(wish, sender.username) { return "etcdserver: permission denied" }
+            if !allows(need, sender.username) { return "etcdserver: permission denied" }
         }
         return nil
     }
@@ -59,24 +59,24 @@ struct AuthModel: Hashable {
 
     /// Whether some grant covers every key of the range. It is enough to check the first key and
     /// each end of a grant.
-    private func allows(_ wish: Wish, _ user: String) -> Bool {
+    private func allows(_ need: NeededPermission, _ user: String) -> Bool {
         guard let held = users[user] else { return false }
         if held.contains("root") { return true }
         let grants = held.flatMap { roles[$0] ?? [] }
-        if wish.isEmpty {
+        if need.isEmpty {
             // An empty range; etcd checks its start.
-            return grants.contains { $0.opens(wish.key, wish.access) }
+            return grants.contains { $0.opens(need.key, need.access) }
         }
-        let points = [wish.key] + grants.map { $0.end.isEmpty ? $0.key.next : $0.end }
+        let points = [need.key] + grants.map { $0.end.isEmpty ? $0.key.next : $0.end }
         return points.allSatisfy { point in
-            guard wish.covers(point) else { return true }
-            return grants.contains { $0.opens(point, wish.access) }
-        } && (wish.end != Bytes([0]) || grants.contains { $0.end == wish.end })
+            guard need.covers(point) else { return true }
+            return grants.contains { $0.opens(point, need.access) }
+        } && (need.end != Bytes([0]) || grants.contains { $0.end == need.end })
     }
 
     // MARK: requests
 
-    /// `nil` for requests that do not concern auth.
+    /// Applies a request. Returns `nil` if it concerns neither users nor roles.
     mutating func apply(_ kind: InternalRaftRequest.Kind, by sender: AuthInfo) -> KVAnswer? {
         var next = self
         let rejection: String?
@@ -219,7 +219,7 @@ struct AuthModel: Hashable {
     }
 }
 
-extension AuthModel.Wish {
+extension AuthModel.NeededPermission {
     /// An empty range, because its end is not after its start.
     fileprivate var isEmpty: Bool { !end.isEmpty && end != Bytes([0]) && end <= key }
 

@@ -1,4 +1,4 @@
-//  The guarantees of the log, checked during the run.
+//  The guarantees of the Raft log, checked during the run.
 
 import EtcdMembership
 import EtcdReplica
@@ -6,13 +6,13 @@ import EtcdStateMachine
 import Raft
 import RuntimeCore
 
-/// A violated guarantee; the run ends with the first.
+/// A violated guarantee. The first one ends the run.
 package struct Violation: Error, CustomStringConvertible {
     package let description: String
 }
 
 struct Checkers {
-    /// The v3 state that the log determines.
+    /// The v3 state that the Raft log determines.
     var oracle: KVOracle
     var v2Log = V2Log()
     private struct Place: Hashable {

@@ -6,14 +6,14 @@
 /// every change of the program. So the options that matter are fixed here, and `etcd-sim
 /// --found-bugs` runs them with many seeds.
 package enum FoundBug: String, Sendable, CaseIterable {
-    /// A leader that had not applied a grant responded to a renewal that the lease did not exist.
-    case renewalBeforeGrant
-    /// In a cluster that was lowered to 3.5, a snapshot with v2 keys stopped a member of etcd 3.6,
-    /// and the keys were lost beside an etcd 3.7.
+    /// A leader that had not applied a grant answered a keep-alive with "lease not found".
+    case keepAliveBeforeGrant
+    /// In a cluster that was downgraded to 3.5, a snapshot with v2 keys stopped an etcd 3.6 member.
+    /// With an etcd 3.7 member, the keys were lost.
     case v2KeysInLoweredCluster
-    /// A replacement took the id of the lost member from the list of a cluster without a leader.
+    /// A replacement took the ID of the lost member from the list of a cluster without a leader.
     case replacementWithLostID
-    /// After a failed sync, the next start relied on data that existed only in the system's cache.
+    /// After a failed fsync, the next startup relied on data that existed only in the page cache.
     case failedSync
     /// A leader that was deposed while it waited for a membership change to be applied reported
     /// that it led in the new term.
@@ -27,7 +27,7 @@ package enum FoundBug: String, Sendable, CaseIterable {
             pausesRoles: true, prefersLeaders: true, pausesOnlyApply: true,
             intervalMilliseconds: 1_000)
         switch self {
-        case .renewalBeforeGrant:
+        case .keepAliveBeforeGrant:
             plan.kv.clients = 8
             plan.kv.leases = true
             plan.kv.prefersLeases = true
@@ -45,7 +45,7 @@ package enum FoundBug: String, Sendable, CaseIterable {
             plan.interruptions = InterruptionPlan(pausesProcesses: true, intervalMilliseconds: 300)
             plan.partitions = true
             plan.clientCount = 5
-            plan.kv.silence()
+            plan.kv.disableClients()
         case .failedSync:
             plan.crashes = true
             plan.kv.commitMilliseconds = 10

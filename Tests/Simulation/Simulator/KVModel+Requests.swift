@@ -12,7 +12,7 @@ extension RangeRequest {
             || (maxCreateRevision != 0 && value.createRevision > maxCreateRevision)
     }
 
-    /// `values` are in key order, which is kept for equal ones.
+    /// Sorts `values`, which are in key order. The sort is stable.
     func sorted(_ values: [KeyValue]) -> [KeyValue] {
         if sortOrder == .none { return values }
         if sortTarget == .key { return sortOrder == .descend ? values.reversed() : values }
@@ -95,6 +95,6 @@ extension KVAnswer {
 }
 
 extension ResponseHeader? {
-    /// Only the revision.
+    /// The header with only its revision.
     fileprivate var bare: ResponseHeader? { map { ResponseHeader(revision: $0.revision) } }
 }

@@ -5,7 +5,7 @@ import EtcdMVCC
 import EtcdProto
 import RuntimeCore
 
-/// Depends only on the requests applied to it.
+/// The keys and leases. Their state depends only on the applied requests.
 struct KVModel {
     /// The change of one key by one revision.
     struct Change: Hashable {
@@ -22,7 +22,7 @@ struct KVModel {
 
     /// The latest revision; 1 before the first write.
     private(set) var revision: Int64 = 1
-    /// -1 before the first compaction. The model does not remove any version.
+    /// -1 before the first compaction. The model does not delete any version.
     private(set) var compactRevision: Int64 = -1
     /// Effective TTLs in seconds.
     private(set) var leases: [Int64: Int64] = [:]
@@ -30,7 +30,7 @@ struct KVModel {
     private var versions: [Bytes: [Version]] = [:]
     /// The changes by revision, from revision 2 on.
     private var history: [[Change]] = []
-    /// Of the current request.
+    /// The changes of the current request.
     private var pending: [Change] = []
 
     init(minimumLeaseSeconds: Int64) { self.minimumLeaseSeconds = minimumLeaseSeconds }
@@ -95,7 +95,7 @@ struct KVModel {
 
     // MARK: requests
 
-    /// `nil` for requests that do not concern keys or leases.
+    /// Applies a request. Returns `nil` if it concerns neither keys nor leases.
     mutating func apply(_ kind: InternalRaftRequest.Kind) -> KVAnswer? {
         switch kind {
         case .put(let request):
@@ -121,7 +121,7 @@ struct KVModel {
         return answer
     }
 
-    /// The keys with the changes of the current request.
+    /// The revision that includes the changes of the current request.
     private var present: Int64 { pending.isEmpty ? revision : revision + 1 }
 
     private mutating func set(_ key: Bytes, _ value: KeyValue?) {

@@ -36,20 +36,21 @@ struct KVOracle {
     /// Users and roles after the latest entry.
     private(set) var auth = AuthModel()
     private(set) var index: LogIndex = 0
-    /// By index; the first is the empty store.
+    /// One mark for each Raft index. The first one stands for the empty store.
     private var marks: [Mark]
     private var lives: [Life] = []
     private var living: [Int64: Int] = [:]
     private(set) var outcomes: [UInt64: Outcome] = [:]
     /// Revocations by clients; the others are expirations.
     var revocations: Set<UInt64> = []
-    /// The earliest time at which the lease can expire, in nanoseconds of the run.
+    /// The earliest time at which the lease can expire, in nanoseconds of virtual time.
     private(set) var earliestEnds: [Int64: UInt64] = [:]
     private var hashes: [HashPlace: (response: HashKVResponse, member: Int)] = [:]
     private(set) var leasesExpired = 0
-    /// The entries that could keep the time of leases: checkpoints, and the program's own records.
+    /// The number of entries that could store remaining TTLs: checkpoints, and etcd-swift's own
+    /// records.
     private(set) var leaseRecords = 0
-    /// The duration of a second on the fastest clock, in nanoseconds of the run.
+    /// The duration of a second on the fastest clock, in nanoseconds of virtual time.
     private let second: UInt64
 
     init(plan: SimulationPlan) {
@@ -58,7 +59,7 @@ struct KVOracle {
         marks = [Mark(revision: 1, compactRevision: -1, auth: AuthModel())]
     }
 
-    // MARK: the log
+    // MARK: the Raft log
 
     mutating func take(_ entry: Entry, now: UInt64) throws {
         if entry.index <= index { return }
@@ -84,7 +85,8 @@ struct KVOracle {
         }
         guard let answer = answer(to: request) else { return }
         if outcomes[request.id] != nil {
-            throw Violation(description: "request \(request.id) is twice in the log: \(answer)")
+            throw Violation(
+                description: "request \(request.id) is twice in the Raft log: \(answer)")
         }
         outcomes[request.id] = Outcome(index: index, answer: answer)
         switch (request.kind, answer) {
@@ -99,8 +101,8 @@ struct KVOracle {
         }
     }
 
-    /// Forgets the requests of a member's earlier processes. As in etcd, their ids begin with the
-    /// time of the start, and may be used again after the clock has been set back.
+    /// Forgets the requests of a member's earlier processes. As in etcd, their IDs begin with the
+    /// time of the startup, and may be used again after the clock has been set back.
     mutating func forgetRequests(of member: MemberID) {
         let isOfOther = { (id: UInt64) in id >> 48 != member.rawValue & 0xFFFF }
         outcomes = outcomes.filter { isOfOther($0.key) }
@@ -111,8 +113,8 @@ struct KVOracle {
         let sender = AuthInfo(
             username: request.header?.username ?? "",
             revision: request.header?.authRevision ?? 0)
-        let wishes = AuthModel.wishes(of: request.kind, keys: keys(ofLease:))
-        if let rejection = auth.rejection(of: wishes, by: sender) { return .rejected(rejection) }
+        let needs = AuthModel.neededPermissions(of: request.kind, keys: keys(ofLease:))
+        if let rejection = auth.rejection(of: needs, by: sender) { return .rejected(rejection) }
         return auth.apply(request.kind, by: sender) ?? model.apply(request.kind)
     }
 
@@ -123,7 +125,7 @@ struct KVOracle {
 
     // MARK: leases
 
-    /// A lease may expire only after its TTL since the grant or the last renewal.
+    /// A lease may expire only after its TTL since the grant or the last keep-alive.
     private mutating func checkEnd(_ lease: Int64, _ request: UInt64, _ now: UInt64) throws {
         guard !revocations.contains(request), let earliest = earliestEnds[lease] else { return }
         leasesExpired += 1
@@ -133,12 +135,12 @@ struct KVOracle {
         }
     }
 
-    /// Whether the lease has ended, or its revocation is so late that a renewal need not wait.
+    /// Whether the lease has ended, or its revocation is so late that a keep-alive need not wait.
     func isOver(_ lease: Int64, now: UInt64) -> Bool {
         earliestEnds[lease].map { $0 + second / 2 <= now } ?? true
     }
 
-    /// A renewal that a client has sent at `now` has returned a TTL of `seconds`.
+    /// Records that a keep-alive, sent at `now`, has returned a TTL of `seconds`.
     mutating func renewed(_ lease: Int64, seconds: Int64, now: UInt64) {
         guard let known = earliestEnds[lease] else { return }
         earliestEnds[lease] = max(known, now + UInt64(seconds) * second)
@@ -158,8 +160,9 @@ struct KVOracle {
         marks[Int(index.rawValue)].compactRevision
     }
 
-    /// The hash of a revision is equal on all members and at all times. As in etcd, a revision that
-    /// deletes the last key has a second one once it is compacted, and each must name the other.
+    /// Checks that the hash of a revision is equal on all members and at all times. As in etcd, a
+    /// revision that deletes the last key has a second hash after its compaction. Each of the two
+    /// must name the other as equivalent.
     mutating func compare(_ response: HashKVResponse, revision: Int64, member: Int) throws {
         let place = HashPlace(revision: revision, compactRevision: response.compactRevision)
         guard let (known, first) = hashes[place] else {

@@ -6,8 +6,8 @@ import RuntimeCore
 
 /// The keys of a run.
 ///
-/// Registers are only written alone, so that their histories can be checked separately. Other keys
-/// are used in all requests.
+/// A register is a key that is never written together with other keys, so that its linearizability
+/// can be checked separately. The other keys are used in all requests.
 struct KVNames {
     static let everything = (start: Bytes([0]), end: Bytes([0]))
 
@@ -123,7 +123,7 @@ struct KVRequests {
         }
     }
 
-    /// Several writes and reads with some comparisons. No key is written twice.
+    /// Returns a transaction with several writes, reads and comparisons. It writes no key twice.
     func txn(
         _ value: Bytes, known: Int64, leases: [Int64], seen: [KeyValue],
         _ random: inout RandomSource
@@ -164,7 +164,7 @@ struct KVRequests {
         return operations
     }
 
-    /// Reads only.
+    /// Returns a read-only transaction.
     func readTxn(
         known: Int64, seen: [KeyValue], _ random: inout RandomSource
     ) -> TxnRequest {

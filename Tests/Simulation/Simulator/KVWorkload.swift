@@ -1,6 +1,6 @@
 //  Clients of the v3 API, each with one request at a time to a random member. Every response is
-//  compared with the log, and with what was known at the time of the request. So many lines because
-//  each kind of request stands beside its check.
+//  compared with the Raft log, and with what was known at the time of the request. The file has
+//  many lines because each kind of request stands beside its check.
 
 import EtcdAuth
 import EtcdMVCC
@@ -13,7 +13,7 @@ import RuntimeCore
 /// A client and its pending request.
 struct KVClient {
     enum Call {
-        /// Goes through the log, which determines the response.
+        /// Goes through the Raft log, which determines the response.
         case write
         case range(RangeRequest)
         case readTxn(TxnRequest)
@@ -80,7 +80,7 @@ struct KVClient {
 }
 
 struct KVWorkload {
-    /// The known history.
+    /// The newest state that clients have seen. A linearizable read must not return an older one.
     struct Floor {
         var revision: Int64 = 1
         var index: LogIndex = 0
@@ -90,7 +90,7 @@ struct KVWorkload {
     let requests: KVRequests
     private let administration: AuthRequests
     var clients: [KVClient]
-    /// By register.
+    /// The operations on each register.
     var histories: [[KVRegisterOperation]]
     /// The revisions that clients have seen for each value of a register.
     private var revisions: [Bytes: Int64] = [:]
@@ -173,7 +173,7 @@ struct KVWorkload {
     ) {
         let request = administration.draw(
             isEnabled: cluster.checkers.oracle.auth.isEnabled, &clients[number].random)
-        // Other users try it as well.
+        // Users without the permission also send such requests.
         let context =
             clients[number].random.oneIn(8) ? context(number) : administrator
         propose(number, at: member, cluster) { handler, address in
@@ -185,14 +185,14 @@ struct KVWorkload {
     ///
     /// - Returns: false if it was rejected correctly.
     private func checkVerdict(
-        _ error: ServerError?, _ wishes: [AuthModel.Wish], _ context: CallContext,
+        _ error: ServerError?, _ needs: [AuthModel.NeededPermission], _ context: CallContext,
         at member: SimulatedMember, _ cluster: SimulatedCluster
     ) throws -> Bool {
         let model = cluster.checkers.oracle.auth(at: member.process!.v3State.appliedIndex)
         let sender = AuthInfo(
             username: context.commonName ?? "",
             revision: context.commonName == nil ? 0 : model.revision)
-        let rejection = model.rejection(of: wishes, by: sender)
+        let rejection = model.rejection(of: needs, by: sender)
         switch (error, rejection) {
         case (let error?, let rejection?) where error.text == rejection: return false
         case (.stopped?, _): return false
@@ -335,7 +335,7 @@ struct KVWorkload {
         return KVClient.Register(key: key, operation: histories[key].count - 1)
     }
 
-    /// Rejected before it took effect.
+    /// Withdraws an operation that was rejected before it took effect.
     private mutating func withdraw(_ register: KVClient.Register?) {
         guard let register else { return }
         precondition(register.operation == histories[register.key].count - 1)
@@ -392,7 +392,8 @@ struct KVWorkload {
         ) { call.outcome = $0 }
     }
 
-    /// A renewal is a promise, and only a lease that has ended is unknown.
+    /// Checks a lease response. A keep-alive guarantees its TTL, and only a lease that has ended
+    /// may be reported as not found.
     private mutating func take(
         _ outcome: LeaseQuery.Outcome, of call: LeaseCall, client number: Int,
         _ cluster: SimulatedCluster
@@ -529,7 +530,7 @@ struct KVWorkload {
             let result = member.process!.handler.kv.readTxn(request, context: context)
             try check(result, request, context, at: member, floor: pending.floor, cluster)
         case (.failed, _):
-            // It may have been proposed before the error.
+            // The request may have been proposed before the error.
             clients[number].pending = nil
         default:
             throw Violation(description: "an answer to something else: \(reply.reply)")
@@ -549,7 +550,7 @@ struct KVWorkload {
         _ cluster: SimulatedCluster
     ) throws {
         guard let expected = cluster.checkers.oracle.outcomes[pending.request!.rawValue] else {
-            throw Violation(description: "answered, but in no log: \(answer)")
+            throw Violation(description: "answered, but not in the Raft log: \(answer)")
         }
         if answer != expected.answer {
             throw Violation(
@@ -615,7 +616,7 @@ struct KVWorkload {
     ) throws {
         guard
             try checkVerdict(
-                result.error, [AuthModel.wish(request)], context, at: member, cluster)
+                result.error, [AuthModel.neededPermission(request)], context, at: member, cluster)
         else { return }
         let model = cluster.checkers.oracle.model
         switch result {
@@ -650,8 +651,8 @@ struct KVWorkload {
         _ context: CallContext, at member: SimulatedMember, floor asked: Floor?,
         _ cluster: SimulatedCluster
     ) throws {
-        let wishes = AuthModel.wishes(of: request) { _ in [] }
-        guard try checkVerdict(result.error, wishes, context, at: member, cluster) else {
+        let needs = AuthModel.neededPermissions(of: request) { _ in [] }
+        guard try checkVerdict(result.error, needs, context, at: member, cluster) else {
             return
         }
         switch result {
@@ -671,7 +672,7 @@ struct KVWorkload {
         }
     }
 
-    // MARK: histories of registers
+    // MARK: operations on registers
 
     private mutating func finish(
         _ register: KVClient.Register?, _ result: Result<KVAnswer, ServerError>, _ number: Int,

@@ -29,8 +29,8 @@ extension LinearizableOperation {
 }
 
 package enum Linearizability {
-    /// The number of states after which a history counts as not linearizable. Valid ones need a few
-    /// thousand.
+    /// The number of states after which the search reports a violation. Linearizable operations
+    /// need a few thousand.
     private static let statesMax = 500_000
 
     private struct Place<State: Hashable>: Hashable {
@@ -38,7 +38,8 @@ package enum Linearizability {
         var state: State
     }
 
-    /// `nil` if the history is linearizable; otherwise a description of the longest prefix that is.
+    /// Returns `nil` if the operations are linearizable. Otherwise describes the longest
+    /// linearizable prefix.
     package static func violation<Operation: LinearizableOperation>(in history: [Operation])
         -> String?
     {
@@ -178,7 +179,7 @@ package struct KVRegisterOperation: LinearizableOperation {
     package var outcome: Outcome = .unknown
     /// The revision of a write without a response, if a client has read its value.
     package var learnedRevision: Int64 = 0
-    /// Rejected by its permissions, so that it has no effect.
+    /// Whether permission was denied, so that the operation has no effect.
     package var wasRefused = false
 
     package init(action: Action, invokedAt: UInt64) {
@@ -193,7 +194,7 @@ package struct KVRegisterOperation: LinearizableOperation {
         guard outcome == .unknown, learnedRevision == 0 else { return nil }
         return switch action {
         case .put: 0
-        // Those that succeed expect the same revision, or any if that of the key is unknown.
+        // Successful swaps expect the same revision, or any revision if the key's is unknown.
         case .swap: 1
         case .delete: 2
         case .read: nil

@@ -11,7 +11,7 @@ import RuntimeCore
 import TestSupport
 
 extension SimulatedCluster {
-    /// The inputs that the apply role of `member` receives.
+    /// Plants bugs in the inputs of the apply role of `member`.
     func sabotage(_ inputs: inout [ApplyInput], of member: SimulatedMember, at moment: ClockReading)
         -> ClockReading
     {
@@ -30,7 +30,7 @@ extension SimulatedCluster {
         return moment
     }
 
-    /// The proposals that the consensus role of a member of etcd-swift receives.
+    /// Plants bugs in the proposals that the consensus role of an etcd-swift member receives.
     func sabotage(_ inputs: inout [ConsensusInput]) {
         guard plan.mutation == .writesBareRequests || plan.mutation == .staysWritable else {
             return
@@ -59,7 +59,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// The v2 keys of a member that has received a snapshot.
+    /// Plants a bug in the v2 keys of a member that has received a snapshot.
     func sabotage(_ keys: V2State, of member: SimulatedMember) {
         guard plan.mutation == .keepsStaleKeys, !keys.isCurrent,
             member.release.program == .etcdSwift
@@ -68,7 +68,7 @@ extension SimulatedCluster {
         _ = keys.restore(Snapshot(metadata: metadata, data: Bytes(keys.save()))) { _ in }
     }
 
-    /// The outputs of the apply role of `member`.
+    /// Plants bugs in the outputs of the apply role of `member`.
     func sabotage(
         _ outputs: inout [ApplyOutput], of member: SimulatedMember,
         _ process: SimulatedMember.Process
@@ -84,7 +84,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// The SYNC request of the v2 API, five seconds ahead.
+    /// Moves the time of a v2 SYNC request five seconds ahead.
     private func hurry(_ input: inout ConsensusInput) {
         guard case .propose(let proposal) = input, case .normal(let data) = proposal.payload,
             let payload = try? EntryPayload.decode(data)
@@ -108,14 +108,15 @@ extension SimulatedCluster {
                 id: proposal.id, payload: .normal(Bytes(bytes)), expires: proposal.expires))
     }
 
-    /// The database file after a commit whose pages are written, but not its meta page.
+    /// Plants a bug in the database file when a commit has written its pages, but not its meta
+    /// page.
     private func sabotageFile(of member: SimulatedMember, _ process: SimulatedMember.Process) {
         guard plan.mutation == .truncatesEarly else { return }
         member.disk.truncateEarly(
             SimulatedMember.directory.database, to: process.v3State.backend.views.sizeBytes)
     }
 
-    /// The database that arrives with a snapshot.
+    /// Plants bugs in the database that arrives with a snapshot.
     func sabotage(_ database: Bytes?, for target: SimulatedMember) -> Bytes? {
         switch plan.mutation {
         case .snapshotWithoutDatabase: nil

@@ -1,4 +1,4 @@
-//  The parts of a replica, for tests of single ones.
+//  The parts of a replica, for tests that need only some of them.
 
 package import EtcdBackupPolicy
 import EtcdDataDirectory

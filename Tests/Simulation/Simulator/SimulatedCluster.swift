@@ -23,7 +23,7 @@ enum SimulationEvent {
     /// Work in a process beside its roles: in the background, or for a procedure.
     case work(member: Int, process: Int, () throws -> Void)
     case snapshotOutcome(at: Int, peer: MemberID, succeeded: Bool)
-    /// The output of the log role, after the latency of the disk.
+    /// The output of the WAL role, after the latency of the disk.
     case logOutputs(member: Int, process: Int, [WALOutput])
     case client(Int)
     case kvClient(Int)
@@ -49,10 +49,10 @@ final class SimulatedCluster {
     var network: SimulatedNetwork
     var trace: Trace
     var checkers: Checkers
-    /// That of the initial members, unless they form their cluster with `auto`.
+    /// The cluster ID of the initial members, unless they bootstrap with `auto`.
     let clusterID: UInt64
-    /// `nil` unless an operator makes mistakes.
-    var custody: Custody?
+    /// The checks of a run in which an operator makes mistakes; `nil` in other runs.
+    var operatorChecks: OperatorChecks?
     /// An operator cancels every downgrade.
     var cancelsDowngrades = false
     /// When a member last wrote v2 requests in the form that etcd from 3.6 on cannot read.
@@ -74,8 +74,8 @@ final class SimulatedCluster {
         network = SimulatedNetwork(random: self.random.split())
         trace.add(time.now, nil, plan.summary)
         for number in 0..<plan.memberCount {
-            let founder = initialMembers.first { $0.name == "m\(number)" }!
-            let member = addMachine(id: founder.id, release: plan.releases.founder(number))
+            let initial = initialMembers.first { $0.name == "m\(number)" }!
+            let member = addMachine(id: initial.id, release: plan.releases.initialRelease(number))
             member.settings.initialMembers = initialMembers
             agenda.plan(.restart(number), at: time.now)
         }
@@ -107,7 +107,7 @@ final class SimulatedCluster {
             newcomer: Newcomer(
                 name: "m\(number)", peerURLs: [Self.url(number)], endpoints: [], replaces: "",
                 promotes: true, maxLearners: 1, electionMilliseconds: 1_000))
-        // Otherwise a failed read would be damage.
+        // In other runs, an injected read error would be taken for corruption.
         settings.repairs = plan.corruption != nil || !plan.hasOneLineage
         settings.repairLimit = 1_000
         settings.segmentBytes = plan.segmentBytes
@@ -119,7 +119,7 @@ final class SimulatedCluster {
         return member
     }
 
-    /// Returns the machine that has this id; of several, one that runs.
+    /// Returns the machine that has this member ID. If there are several, prefers a running one.
     func member(_ id: MemberID) -> SimulatedMember? {
         members.first { $0.id == id && $0.isRunning } ?? members.first { $0.id == id }
     }
@@ -158,7 +158,7 @@ final class SimulatedCluster {
     /// Returns the process of a member that an event is for, if it can handle the event now. If the
     /// process is paused, plans the event again.
     ///
-    /// - Parameter incarnation: the start that the event belongs to; `nil` for any.
+    /// - Parameter incarnation: the startup that the event belongs to; `nil` for any.
     func process(of number: Int, incarnation: Int? = nil, for event: SimulationEvent)
         -> SimulatedMember.Process?
     {
@@ -219,7 +219,7 @@ final class SimulatedCluster {
         guard let process = member.process else { return }
         switch role {
         case .consensus: try runConsensus(of: member, process)
-        case .log: runLog(of: member, process)
+        case .log: runWALRole(of: member, process)
         case .apply: try runApply(of: member, process)
         }
         try dispatch(from: member, process)
@@ -237,7 +237,7 @@ final class SimulatedCluster {
         if plan.hasOneLineage { try checkers.observe(process.replica.status, of: member) }
     }
 
-    private func runLog(of member: SimulatedMember, _ process: SimulatedMember.Process) {
+    private func runWALRole(of member: SimulatedMember, _ process: SimulatedMember.Process) {
         var inputs: [WALInput] = []
         var outputs: [WALOutput] = []
         process.mailboxes.log.drain(into: &inputs)
@@ -258,7 +258,7 @@ final class SimulatedCluster {
             try checkers.applied(entries, by: member, now: time.now)
         }
         let takesSnapshot = inputs.contains { if case .restore = $0 { true } else { false } }
-        let replaced = takesSnapshot ? custody?.keys(of: process) : nil
+        let replaced = takesSnapshot ? operatorChecks?.keys(of: process) : nil
         let lineage = takesSnapshot ? process.replica.v3.lineageID : .unknown
         let moment = sabotage(&inputs, of: member, at: member.clock.now())
         let received = try interpret(&inputs, by: member)
@@ -274,7 +274,8 @@ final class SimulatedCluster {
             let isOwn =
                 lineage.value == process.replica.v3.lineageID.value
                 && !process.replica.configuration.refusesSnapshots
-            try custody?.check(replaced, after: "a snapshot", on: member, followsVoters: isOwn)
+            try operatorChecks?.check(
+                replaced, after: "a snapshot", on: member, followsVoters: isOwn)
         }
         if plan.hasOneLineage {
             try checkApplied(by: member, process, takesSnapshot: takesSnapshot)
@@ -333,7 +334,7 @@ final class SimulatedCluster {
             case .snapshotSaved(let metadata): member.diskSnapshot = metadata.index
             case .storageFull(let reason):
                 trace.add(time.now, member.number, reason == nil ? "disk usable" : "disk full")
-                if reason != nil { occurrences[.fullLog] += 1 }
+                if reason != nil { occurrences[.fullWAL] += 1 }
             case .failed: break
             }
         }
@@ -432,7 +433,7 @@ final class SimulatedCluster {
             try admits(sender, as: message.kind == .transferLeader ? sender.id : from, at: target)
         else { return }
         if let snapshot = message.snapshot, let database = sabotage(database, for: target) {
-            // Durable before the message is delivered; a full disk rejects it.
+            // The database is durable before the message is delivered. A full disk rejects it.
             let path = DatabaseRecords.receivedPath(
                 snapshot.metadata.index, in: SimulatedMember.directory.snapshots)
             let stored: Void? = try? target.disk.replaceAtomically(
@@ -483,7 +484,7 @@ final class SimulatedCluster {
 
     /// Ends all faults, and starts the members that are down. Pauses end by themselves.
     func heal() throws {
-        // A stop cannot be called off, so it ends as after the timeout of a supervisor.
+        // A graceful stop cannot be cancelled, so end it as a supervisor does after its timeout.
         for member in running where member.process?.procedures.hasAnnouncedStop == true {
             try crash(member, restartAfter: 0)
         }

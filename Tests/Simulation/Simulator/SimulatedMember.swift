@@ -14,7 +14,7 @@ package import Raft
 package import RuntimeCore
 import TestSupport
 
-/// The way of clients into a mailbox, which counts what does not fit.
+/// The port through which clients post to a mailbox. It counts the rejected messages.
 struct CountingPort<Message: Sendable>: Port {
     let port: any Port<Message>
     let rejections: RecordingPort<Occurrence>
@@ -44,7 +44,7 @@ final class SimulatedBackground: BackgroundPool {
 /// What the transport knows about other members.
 package final class SimulatedConnectivity: PeerConnectivity {
     private let since: Locked<[MemberID: Instant]>
-    /// By member, with the number of its start.
+    /// What each peer has reported, with the number of its startup.
     private let reported = Locked<[MemberID: (start: Int, keys: PeerV2Keys)]>([:])
     private let lineages = Locked<[MemberID: LineageID]>([:])
     private let releases = Locked<[MemberID: SemanticVersion]>([:])
@@ -89,7 +89,7 @@ package final class SimulatedConnectivity: PeerConnectivity {
 }
 
 final class SimulatedMember {
-    /// What a member has promised others after a write.
+    /// The state that a member has acknowledged to its peers after a WAL write.
     struct Promise {
         /// The last entry, and its term.
         var index: LogIndex = 0
@@ -118,13 +118,13 @@ final class SimulatedMember {
 
     /// The replica of a process.
     final class Process {
-        /// The number of the start, so that events of an earlier process can be ignored.
+        /// The number of the startup, so that events of an earlier process can be ignored.
         let incarnation: Int
         let replica: Replica
         let v3State: V3State
-        /// The index of the last entry or snapshot in the log at the start.
+        /// The index of the last entry or snapshot in the WAL at startup.
         let logEnd: LogIndex
-        /// Writes requested from the log role, until their completion.
+        /// Writes requested from the WAL role, until their completion.
         var unwritten: [UInt64: Promise] = [:]
         let handler: RequestHandler
         let mailboxes: RoleMailboxes
@@ -136,25 +136,25 @@ final class SimulatedMember {
         let background = SimulatedBackground()
         let connectivity = SimulatedConnectivity()
         let procedures = ProcedureHost()
-        /// They exist from `startRoles` on.
+        /// The roles, which `startRoles` creates.
         private(set) var roles: Roles!
         private var opened: OpenedWAL?
-        /// By role, the time of the run before which it cannot run: it is paused, or waits for the
-        /// disk.
+        /// For each role, the virtual time before which it cannot run: it is paused, or waits for
+        /// the disk.
         private(set) var blockedUntil: [UInt64] = [0, 0, 0]
-        /// The time of the run before which the whole process does nothing.
+        /// The virtual time before which the whole process does nothing.
         private(set) var pausedUntil: UInt64 = 0
-        /// The bytes from each peer, and the time of the run at which the last ones arrived.
+        /// The bytes from each peer, and the virtual time at which the last ones arrived.
         var received: [MemberID: (bytes: Int, time: UInt64)] = [:]
         /// The last state of the v2 keys in the trace.
         var tracedV2Keys = "writable"
-        /// Whether clients know this start of the member.
+        /// Whether this process has published its attributes, so that clients use it.
         var isPublished = false
-        /// Whether its files were damaged, so that it may fail to read them.
+        /// Whether its files were corrupted, so that it may fail to read them.
         var mayBeCorrupted = false
-        /// Whether the database has come from a peer, and may be ahead of the log.
+        /// Whether the database has come from a peer, and may be ahead of the WAL.
         let hasFetchedDatabase: Bool
-        /// Only in members of etcd.
+        /// Set only in etcd members.
         var unknownBucket: UnknownBucket?
 
         init(
@@ -206,24 +206,24 @@ final class SimulatedMember {
     static let directory = DataDirectory(root: "/data", walDirectory: "")
 
     let number: Int
-    /// That of the files which it has opened last; before that, the one that it is expected to get.
+    /// The member ID in the data directory that was opened last. Before that, the expected ID.
     var id: MemberID
-    /// Those of the next start.
+    /// The settings for the next startup.
     var settings: AdmissionSettings
     /// Whether an operator has added it with `member add`, and takes its settings from the cluster.
     var wasAdded = false
-    /// Whether it has what a cluster with users demands of a join.
-    var hasLogin = true
-    /// The process, from its start on; `nil` while the machine runs none.
+    /// Whether the member has the credentials to join a cluster with authentication.
+    var hasCredentials = true
+    /// The current process; `nil` while the machine runs none.
     var start: Start?
     /// Why the last process has exited, until the roles run again.
     var refusal: BootstrapError?
-    /// Whether the next start is the restart of a process by itself.
+    /// Whether the next startup comes from a process that restarts itself.
     var restartsItself = false
-    /// Why it has waited or exited last.
+    /// The last reason for which the member waited or exited.
     var lastReason = ""
-    var corruption = DamageHistory()
-    /// Its last report with an offer, for a planted bug.
+    var corruption = CorruptionState()
+    /// The member's last report with a bootstrap offer, for a planted bug.
     var lastOffer: PeerReport?
     /// The messages that the admission has logged on this machine.
     var logged: Set<String> = []
@@ -235,7 +235,7 @@ final class SimulatedMember {
     let time: VirtualTime
     let clock: SimulatedClock
     let plan: SimulationPlan
-    /// The program of the next start, or of the running process.
+    /// The program of the next startup, or of the running process.
     var release: Release
     var random: RandomSource
     var process: Process?
@@ -244,11 +244,11 @@ final class SimulatedMember {
     private var starts = 0
     /// The state that must survive every crash.
     private(set) var promise = Promise()
-    /// Removed from the cluster, or stopped by a fatal error.
+    /// Whether the member was removed from the cluster, or stopped by a fatal error.
     var isRetired = false
-    /// It has applied its own removal.
+    /// Whether the member has applied its own removal.
     var wasRemoved = false
-    /// Its removal was requested.
+    /// Whether the removal of the member was requested.
     var isLeaving = false
     /// Whether a process that is not simulated has locked the data directory.
     var isDirectoryInUse = false
@@ -281,16 +281,16 @@ final class SimulatedMember {
 
     /// Opens or creates the files, and makes a replica whose roles do not run yet.
     ///
-    /// - Returns: also whether the end of the log was torn.
+    /// - Returns: also whether the end of the WAL was torn.
     func open(_ mode: BootstrapMode) throws -> (Process, WALSummary, wasTorn: Bool) {
-        var opened = try openLog(mode)
+        var opened = try openWAL(mode)
         if plan.mutation == .forgetsVote {
             opened.hardState = HardState(
                 term: opened.entries.last?.term ?? 0, vote: .none,
                 commit: opened.hardState.commit)
         } else if opened.localID != id {
             forgetPromises()
-            if case .restart = mode {} else { corruption = DamageHistory() }
+            if case .restart = mode {} else { corruption = CorruptionState() }
         } else if corruption.wasCorrupted {
             corruption.hasForgotten = (try? checkPromise(opened)) == nil
         } else if plan.hasOneLineage {
@@ -343,12 +343,12 @@ final class SimulatedMember {
         return (process, summary, opened.tear != nil)
     }
 
-    private func openLog(_ mode: BootstrapMode) throws(BootstrapError) -> OpenedWAL {
+    private func openWAL(_ mode: BootstrapMode) throws(BootstrapError) -> OpenedWAL {
         try Bootstrap.open(
             Self.directory, in: disk, mode: mode, release: .etcd37, segmentBytes: plan.segmentBytes)
     }
 
-    /// The log role must store this before any message depends on it.
+    /// Records a request that the WAL role must store before any message depends on it.
     func willWrite(_ request: WALRequest) {
         guard request.number > 0 else { return }
         let last = request.entries.last?.index ?? request.snapshot?.metadata.index
@@ -358,7 +358,7 @@ final class SimulatedMember {
             term: request.hardState?.term ?? Term(0), vote: request.hardState?.vote ?? .none)
     }
 
-    /// The writes up to this number were acknowledged.
+    /// Records that the writes up to this number were acknowledged.
     func wrote(upTo number: UInt64) {
         guard let process else { return }
         for each in process.unwritten.keys.filter({ $0 <= number }).sorted() {
@@ -367,7 +367,7 @@ final class SimulatedMember {
     }
 
     private func wrote(_ written: Promise) {
-        // The entries of a later leader can replace longer ones.
+        // A later leader can replace the end of the Raft log with fewer entries.
         if written.index > 0 {
             promise.index = written.index
             promise.lastTerm = written.lastTerm
@@ -378,7 +378,7 @@ final class SimulatedMember {
         }
     }
 
-    /// A client has received the response to the entry at `index`.
+    /// Records that a client has received the response to the entry at `index`.
     func responded(to index: LogIndex) {
         // Replies do not wait for a disk that rejects writes.
         if !plan.diskFills, !plan.interruptions.diskErrors {
@@ -395,12 +395,13 @@ final class SimulatedMember {
         let start = opened.snapshotMetadata
         let last = max(opened.entries.last?.index ?? LogIndex(0), start.index)
         let lastTerm = opened.entries.last?.term ?? start.term
-        // The unacknowledged entries of a later leader can replace longer ones.
+        // A later leader can replace the end of the Raft log with fewer entries, which the member
+        // may not have acknowledged yet.
         let isShort = last < promise.index && lastTerm <= promise.lastTerm
         if isShort || lastTerm < promise.lastTerm || opened.hardState.term < promise.term {
             throw Violation(
                 description:
-                    "m\(number) cannot start: its log ends at \(last) of term \(lastTerm) in term "
+                    "m\(number) cannot start: its WAL ends at \(last) of term \(lastTerm) in term "
                     + "\(opened.hardState.term), but it had promised \(promise.index) of term "
                     + "\(promise.lastTerm) in term \(promise.term)")
         }
@@ -408,14 +409,14 @@ final class SimulatedMember {
         if state.term == promise.term, promise.vote != .none, state.vote != promise.vote {
             throw Violation(
                 description:
-                    "m\(number) cannot start: its log lacks its vote for \(promise.vote) "
+                    "m\(number) cannot start: its WAL lacks its vote for \(promise.vote) "
                     + "in term \(promise.term)"
             )
         }
         if state.commit < respondedUpTo {
             throw Violation(
                 description:
-                    "m\(number) cannot start: its log is committed up to \(state.commit), "
+                    "m\(number) cannot start: its WAL is committed up to \(state.commit), "
                     + "but it had responded to entry \(respondedUpTo)")
         }
     }
@@ -460,14 +461,15 @@ final class SimulatedMember {
     func losePower() {
         kill()
         respondedUpTo = 0
-        // Garbage in the log cannot be told from damage to acknowledged entries, and is no effect
-        // of a mere crash: the allocated rest of a segment reads as zeros.
+        // Write no garbage into the WAL, where it would look like corruption of acknowledged
+        // entries. A crash alone leaves none, because the preallocated rest of a segment reads as
+        // zeros.
         disk.crash(plan.crashMode, sparing: SimulatedMember.directory.wal, random: &random)
     }
 
     // MARK: scheduling
 
-    /// The time of the run from which on a role has work and can do it; `nil` if it has none.
+    /// The virtual time from which on a role has work and can do it; `nil` if it has none.
     func readyAt(_ role: RoleName) -> UInt64? {
         guard let process else { return nil }
         // Reading the property directly would copy the whole role, at every step of a run.

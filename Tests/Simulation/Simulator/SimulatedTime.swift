@@ -4,7 +4,7 @@ import HeapModule
 import RuntimeCore
 import Synchronization
 
-/// The time of the run, in nanoseconds.
+/// The virtual time, in nanoseconds.
 final class VirtualTime: Sendable {
     /// Far from zero, so that a member's clock can be behind.
     static let origin: UInt64 = 1_000_000_000_000
@@ -49,7 +49,7 @@ final class SimulatedClock: Clock {
                     + wallOffset.load(ordering: .sequentiallyConsistent)))
     }
 
-    /// The time of the run at which the monotonic clock reaches an instant.
+    /// The virtual time at which the monotonic clock reaches an instant.
     func time(of instant: Instant) -> UInt64 {
         (min(instant.nanoseconds, .max / 2_000) * 1_000 + rate - 1) / rate
     }

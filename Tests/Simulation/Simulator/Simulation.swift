@@ -16,7 +16,7 @@ package struct SimulationOutcome: Sendable {
     package let violation: String?
     /// Set if the run has ended at a limit that the manual names.
     package var limit: String?
-    /// Equal for equal seeds and code.
+    /// A hash of the run. The same seed and the same code give the same digest.
     package let digest: UInt64
     package let answered: Int
     package var expiries = 0
@@ -48,21 +48,21 @@ package struct Simulation {
     private var joining: Member?
     private var newcomer: SimulatedNewcomer?
     private var backups: SimulatedBackups?
-    private var corruption: SimulatedDamage?
+    private var corruption: SimulatedCorruption?
 
-    private init(seed: UInt64, mutation: Mutation?, bug: FoundBug?, damages: Bool, isVerbose: Bool)
+    private init(seed: UInt64, mutation: Mutation?, bug: FoundBug?, corrupts: Bool, isVerbose: Bool)
         throws
     {
         self.seed = seed
         random = RandomSource(seed: seed)
-        plan = SimulationPlan.draw(&random, mutation: mutation, bug: bug, damages: damages)
+        plan = SimulationPlan.draw(&random, mutation: mutation, bug: bug, corrupts: corrupts)
         cluster = try SimulatedCluster(plan: plan, random: random.split(), isVerbose: isVerbose)
         workload = Workload(plan: plan, random: &random)
         kv = KVWorkload(plan: plan, random: &random)
         watching = WatchWorkload(plan: plan, random: &random)
         releases = ReleaseChanges(plan: plan, random: &random)
         if plan.corruption != nil {
-            corruption = SimulatedDamage(cluster: cluster, random: random.split())
+            corruption = SimulatedCorruption(cluster: cluster, random: random.split())
         }
         if let part = plan.joining {
             newcomer = SimulatedNewcomer(plan: part, cluster: cluster, random: &random)
@@ -76,19 +76,19 @@ package struct Simulation {
     ///
     /// - Parameters:
     ///   - bug: a bug whose plan replaces parts of the one that the seed selects.
-    ///   - damages: whether synced data is damaged.
+    ///   - corrupts: whether the run corrupts fsynced data.
     package static func run(
-        seed: UInt64, mutation: Mutation? = nil, bug: FoundBug? = nil, damages: Bool = false,
+        seed: UInt64, mutation: Mutation? = nil, bug: FoundBug? = nil, corrupts: Bool = false,
         isVerbose: Bool = false
     ) -> SimulationOutcome {
-        if mutation == .silenceIsEmptiness || mutation == .offersOneID {
+        if mutation == .reusesLastOffer || mutation == .offersOneID {
             return OperatorSimulation.run(seed: seed, mutation: mutation, isVerbose: isVerbose)
         }
         var violation: String?
         var simulation: Simulation?
         do {
             simulation = try Simulation(
-                seed: seed, mutation: mutation, bug: bug, damages: damages, isVerbose: isVerbose)
+                seed: seed, mutation: mutation, bug: bug, corrupts: corrupts, isVerbose: isVerbose)
             try simulation!.run()
         } catch is OperatorNeeded {
             // All checks up to here have passed.
@@ -112,7 +112,7 @@ package struct Simulation {
         cluster.members.reduce(into: cluster.occurrences) { $0 += $1.diskFaults.occurrences }
     }
 
-    /// Events and responses.
+    /// A hash of the events and the responses.
     private var digest: UInt64 {
         var digest = cluster.trace.digest
         for part in [kv.digest, watching.digest, UInt64(cluster.steps)] {
@@ -326,16 +326,16 @@ package struct Simulation {
     }
 
     /// All requests complete, all members agree, a last read of every key returns the written
-    /// value, every watch receives all events, and every lease without renewals expires.
+    /// value, every watch receives all events, and every lease without keep-alives expires.
     private mutating func settle() throws {
         let limit = cluster.time.now + Simulation.livenessNanoseconds
         try wait(until: limit, "the newcomer does not become a voter: ") {
             $0.newcomer?.isComplete ?? true
         }
         if let corruption {
-            // Longer than the pause of the scrub, which may find more than a start would.
+            // Wait longer than the pause of the scrub, which may detect more than a startup would.
             var since = cluster.time.now
-            try wait(until: limit, "damage remains: ") {
+            try wait(until: limit, "corruption remains: ") {
                 if !corruption.isHealed { since = $0.cluster.time.now }
                 return $0.cluster.time.now > since + 7_000_000_000
             }
@@ -377,7 +377,7 @@ package struct Simulation {
             }
         }
         for member in participants where !kv.clients.isEmpty {
-            // It may still learn that it was removed, and then stops.
+            // The member may still learn that it was removed, and then stops.
             for register in 0..<plan.kv.registers where !member.isRetired {
                 try wait(until: limit, "a member does not come back: ") { _ in
                     member.isRunning || member.isRetired
@@ -484,9 +484,9 @@ extension SimulatedCluster {
         }
     }
 
-    /// Whether two members have shrunk to one, whose power has failed before it had synced that the
-    /// removal was committed. As with etcd, it then waits for the vote of the removed member, and
-    /// the manual has the step for its operator.
+    /// Whether a cluster of two has shrunk to one member, which lost power before the commit of the
+    /// removal was fsynced. As in etcd, that member then waits for the vote of the removed member.
+    /// The manual tells the operator what to do.
     fileprivate var hasLostLastRemoval: Bool {
         running.contains { survivor in
             let replica = survivor.process!.replica

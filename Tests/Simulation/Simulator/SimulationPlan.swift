@@ -6,7 +6,7 @@ package import TestSupport
 
 /// An injected bug that a checker must find.
 package enum Mutation: String, Sendable, CaseIterable {
-    /// Syncs of the disk have no effect.
+    /// An fsync has no effect.
     case syncDoesNothing
     /// Linearizable reads return the local state at once.
     case readsWithoutBarrier
@@ -30,7 +30,7 @@ package enum Mutation: String, Sendable, CaseIterable {
     case snapshotWithOldDatabase
     /// Granted leases expire early.
     case leasesEndEarly
-    /// Renewals are confirmed, but have no effect.
+    /// Keep-alives are confirmed, but have no effect.
     case renewsNothing
     /// Deliveries of a watch are lost.
     case watchDropsEvents
@@ -42,17 +42,17 @@ package enum Mutation: String, Sendable, CaseIterable {
     case keepsRevokedRights
     /// The reports by which a newcomer decides that a member is lost show no traffic.
     case reportsNoTraffic
-    /// The time that a survey takes after the leader's report counts as silence of a member.
-    case countsSurveyAsSilence
+    /// A member counts as unreachable for the time that a survey takes after the leader's report.
+    case countsSurveyAsDowntime
     /// A replacement is added as a voter beside the lost member.
     case joinsAsVoter
     /// The promotion of a newcomer is confirmed, but has no effect.
     case promotesNothing
-    /// Damaged backups pass their checks.
+    /// Corrupted backups pass their checks.
     case trustsCorruptedBackups
     /// The members keep fewer backups than the plan says.
     case keepsTooFewBackups
-    /// The members take the backups of another branch for their own.
+    /// The members mistake the backups of another backup line for their own.
     case continuesOtherLine
     /// A member makes no more backups after a failure.
     case stopsBackups
@@ -64,13 +64,13 @@ package enum Mutation: String, Sendable, CaseIterable {
     case keepsStaleKeys
     /// The database file is truncated before the meta page of the smaller state is durable.
     case truncatesEarly
-    /// The database does not record what compactions remove from the saved index.
+    /// The database does not record what compactions delete from the saved index.
     case keepsRemovedRevisions
-    /// No scrub reads the files, which are damaged.
+    /// Files are corrupted, and no scrub reads them.
     case scrubsNothing
-    /// A machine that does not respond counts with its last offer for a new cluster.
-    case silenceIsEmptiness
-    /// A machine offers the same id after it has lost its disk.
+    /// The last bootstrap offer of a machine still counts when the machine does not respond.
+    case reusesLastOffer
+    /// A machine offers the same ID after it has lost its disk.
     case offersOneID
 }
 
@@ -85,7 +85,8 @@ package struct KVPlan: Sendable {
     /// Some values are as large as a request may be.
     package var writesLargeValues = false
     package var pauseMilliseconds: Int
-    /// How long clients wait for a response. Patient ones send few requests during a fault.
+    /// How long clients wait for a response. With a long timeout, they send few requests during a
+    /// fault.
     package var timeoutNanoseconds: UInt64 = 7_000_000_000
     package var transacts: Bool
     package var deletes: Bool
@@ -127,8 +128,8 @@ package struct KVPlan: Sendable {
             progressMilliseconds: [100, 1_000, 600_000][random.below(3)] as UInt64)
     }
 
-    /// A run without v3 clients.
-    mutating func silence() {
+    /// Disables the v3 clients.
+    mutating func disableClients() {
         clients = 0
         watchers = 0
     }
@@ -143,7 +144,7 @@ package struct KVPlan: Sendable {
     }
 }
 
-/// Drawn from the seed. Most faults are absent in most runs (swarm testing).
+/// The options of a run, drawn from its seed. Most faults are absent in most runs (swarm testing).
 package struct SimulationPlan: Sendable {
     package var memberCount: Int
     package var clientCount: Int
@@ -180,11 +181,11 @@ package struct SimulationPlan: Sendable {
     var joining: JoiningPlan?
     var backups: BackupPlan?
     var leadership: LeadershipPlan?
-    var corruption: DamagePlan?
-    /// False if an operator makes mistakes. The checks of the log and of the clients need one
-    /// history, so `Custody` takes their place then.
+    var corruption: CorruptionPlan?
+    /// False if an operator makes mistakes. The checks of the Raft log and of the clients assume a
+    /// single lineage, so `OperatorChecks` replaces them in such runs.
     var hasOneLineage = true
-    /// Changes of the membership need a login. The stores of the run have no users.
+    /// Whether membership changes need credentials. The simulated stores have no real users.
     var hasUsers = false
     /// The cluster adds no member while a voter is down or has just connected, as etcd does.
     var isStrict = false
@@ -194,7 +195,7 @@ package struct SimulationPlan: Sendable {
     package var mutation: Mutation?
 
     static func draw(
-        _ random: inout RandomSource, mutation: Mutation?, bug: FoundBug?, damages: Bool = false
+        _ random: inout RandomSource, mutation: Mutation?, bug: FoundBug?, corrupts: Bool = false
     )
         -> SimulationPlan
     {
@@ -220,9 +221,9 @@ package struct SimulationPlan: Sendable {
             transfersLeadership: random.oneIn(3),
             usesTTL: random.oneIn(2), kv: KVPlan.draw(&random),
             mutation: mutation)
-        // One API or the other, or both at once.
+        // The clients use the v2 API, the v3 API, or both.
         switch random.below(4) {
-        case 0: plan.kv.silence()
+        case 0: plan.kv.disableClients()
         case 1: break
         default: plan.clientCount = 0
         }
@@ -230,8 +231,8 @@ package struct SimulationPlan: Sendable {
         plan.releases = ReleasePlan.draw(&random)
         plan.isStrict = mutation == .reportsNoTraffic || mutation == nil && random.oneIn(3)
         if mutation == nil { plan.drawRareOptions(&random) } else { plan.provoke(&random) }
-        if damages || mutation == .scrubsNothing {
-            DamagePlan(&random, mutation: mutation).shape(&plan)
+        if corrupts || mutation == .scrubsNothing {
+            CorruptionPlan(&random, mutation: mutation).shape(&plan)
             return plan
         }
         if bug == nil {
@@ -240,7 +241,8 @@ package struct SimulationPlan: Sendable {
         }
         bug?.shape(&plan)
         if let joining = plan.joining { joining.shape(&plan) }
-        // Both wait until a member has published its attributes, which takes a cluster version.
+        // Joins and backups wait until a member has published its attributes, which requires a
+        // cluster version.
         if plan.joining != nil || plan.backups != nil {
             plan.releases = ReleasePlan(kind: .uniform)
         }
@@ -295,7 +297,8 @@ package struct SimulationPlan: Sendable {
             intervalMilliseconds: 500)
     }
 
-    /// Leaves changes of the membership to `ReleaseChanges`, and time for several of them.
+    /// Lets only `ReleaseChanges` change the membership, and makes the run long enough for several
+    /// changes.
     private mutating func mixReleases() {
         memberCount = max(memberCount, 3)
         clientCount = max(clientCount, 2)

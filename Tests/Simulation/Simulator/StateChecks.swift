@@ -1,5 +1,5 @@
-//  Compares the state of a member with the log: at every start, after received snapshots, before
-//  crashes and at the end.
+//  Compares the state of a member with the Raft log: at every startup, after received snapshots,
+//  before crashes and at the end.
 
 import EtcdBackend
 import EtcdLease
@@ -13,7 +13,7 @@ import RuntimeCore
 
 extension KVOracle {
     /// The database must contain all entries up to its applied index, and no later ones. A member
-    /// with damaged files may instead notice that it cannot read them.
+    /// with corrupted files may instead notice that it cannot read them.
     mutating func checkState(
         of process: SimulatedMember.Process, member: Int, _ occasion: String
     ) throws {
@@ -79,21 +79,21 @@ extension KVOracle {
     }
 }
 
-/// Checks the files at a start.
+/// Checks the files at startup.
 enum StartChecks {
-    /// The pages of the database must be valid, and it must not be ahead of its log.
+    /// The pages of the database must be valid, and it must not be ahead of its WAL.
     static func check(_ process: SimulatedMember.Process, member: Int) throws {
         let problems =
             process.mayBeCorrupted ? [] : process.v3State.backend.committedSnapshot().check()
         if !problems.isEmpty {
             throw Violation(
-                description: "the database of m\(member) is damaged: "
+                description: "the database of m\(member) is corrupted: "
                     + problems.prefix(5).joined(separator: "; "))
         }
         let applied = process.v3State.appliedIndex
         if applied > process.logEnd, !process.hasFetchedDatabase {
             throw Violation(
-                description: "the database of m\(member) holds entries up to \(applied), its log "
+                description: "the database of m\(member) holds entries up to \(applied), its WAL "
                     + "ends at \(process.logEnd)")
         }
     }
@@ -143,7 +143,7 @@ extension Simulation {
         return rows
     }
 
-    /// After a commit, because the configuration is written with it.
+    /// Returns the hash of the database. Commits first, because a commit writes the configuration.
     private func hash(of process: SimulatedMember.Process) throws -> UInt32 {
         try process.v3State.backend.commit()
         return process.replica.v3.backend.view().hash(ignoring: DatabaseRecords.isVolatile)

@@ -1,5 +1,5 @@
-//  A watch from the client's view, compared with the log: every event once, in order, without gaps,
-//  with complete revisions and correct previous values.
+//  A watch from the client's view, compared with the Raft log: every event once, in order, without
+//  gaps, with complete revisions and correct previous values.
 
 import EtcdMVCC
 import EtcdProto
@@ -15,7 +15,7 @@ struct WatchCheck {
         case cancelling
     }
 
-    /// On its stream.
+    /// The ID of the watch within its stream.
     var id: Int64
     let range: KVRangeName
     let wantsPuts: Bool
@@ -158,7 +158,7 @@ struct WatchCheck {
     }
 }
 
-/// A range by the two fields in requests.
+/// A key range, as the two fields that requests use for it.
 struct KVRangeName: Hashable {
     let start: Bytes
     let end: Bytes

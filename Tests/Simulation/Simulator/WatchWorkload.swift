@@ -1,5 +1,5 @@
-//  Watch clients: with watches from now on, the past and the future; with fast, slow and stalled
-//  reads; and with reconnects to other members.
+//  Watch clients. Their watches start at the current, a past or a future revision. The clients read
+//  quickly, slowly or not at all, and reconnect to other members.
 
 import EtcdMVCC
 import EtcdProto
@@ -278,7 +278,7 @@ struct WatchWorkload {
         _ stream: WatchClient.Stream, _ model: KVModel
     ) throws {
         guard let position = clients[number].watches.firstIndex(where: { $0.id == id }) else {
-            throw Violation(description: "watch \(id), which nobody has, was cancelled")
+            throw Violation(description: "the unknown watch \(id) was cancelled")
         }
         if case .cancelling = clients[number].watches[position].stage {
             clients[number].watches.remove(at: position)
@@ -299,7 +299,7 @@ struct WatchWorkload {
         _ id: Int64, _ number: Int, _ body: (inout WatchCheck) throws -> Void
     ) throws {
         guard let position = clients[number].watches.firstIndex(where: { $0.id == id }) else {
-            throw Violation(description: "something came for watch \(id), which nobody has")
+            throw Violation(description: "a response arrived for the unknown watch \(id)")
         }
         try body(&clients[number].watches[position])
     }

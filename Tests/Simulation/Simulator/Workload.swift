@@ -39,7 +39,7 @@ struct SimulatedClient {
 
     struct Expectation {
         let token: UInt64
-        /// The time and TTL of the request, in nanoseconds of the run.
+        /// The time and TTL of the request, in nanoseconds of virtual time.
         let start: UInt64
         let duration: UInt64
         let key: Bytes
@@ -70,7 +70,7 @@ struct Workload {
 
     let plan: SimulationPlan
     var clients: [SimulatedClient]
-    /// By key.
+    /// The operations on each key.
     var histories: [[RegisterOperation]]
     private(set) var expiriesSeen = 0
     private(set) var answered = 0
@@ -157,7 +157,7 @@ struct Workload {
                 address: address)
         }
         guard case .success(let request) = outcome else {
-            // Rejected before it took effect.
+            // The request was rejected before it took effect.
             histories[key].removeLast()
             return
         }
@@ -244,7 +244,7 @@ struct Workload {
             if error.text.hasPrefix("etcdserver: the v2 keys cannot be changed") {
                 return try reject(pending, error.text, number, now)
             }
-            // It may have been proposed before the error.
+            // The request may have been proposed before the error.
             clients[number].pending = nil
         default: break
         }

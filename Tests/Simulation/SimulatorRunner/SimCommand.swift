@@ -8,9 +8,9 @@ struct SimOptions {
     static let usage = """
         usage: etcd-sim [--seed N | --seeds COUNT [--first N]] [--workers N] [--verbose]
                         [--until-violation]
-                        [--damage | --operator | --bug NAME | --found-bugs |
+                        [--corruption | --operator | --bug NAME | --found-bugs |
                          --mutation NAME | --mutations]
-          --damage                 damages synced files, which the members must repair
+          --corruption             corrupts fsynced data, which the members must repair
           --operator               makes the mistakes of operators, and follows the advice
           --bug, --found-bugs      runs the seeds with the plan of a found bug, or of each one
           --mutation, --mutations  plants a bug; or each one, which one of the seeds must find
@@ -50,7 +50,7 @@ struct SimOptions {
             case "--mutation":
                 guard let value = rest.popFirst().flatMap(Mutation.init) else { return nil }
                 mutation = value
-            case "--damage": kind = .corruption
+            case "--corruption": kind = .corruption
             case "--operator": kind = .operator
             case "--found-bugs": bugs = FoundBug.allCases
             case "--mutations": triesMutations = true
@@ -63,6 +63,15 @@ struct SimOptions {
     }
 
     var seeds: Range<UInt64> { first..<first + count }
+
+    /// Returns the command that repeats these runs, without the options that select seeds.
+    func command(for bug: FoundBug?) -> String {
+        var text = "etcd-sim"
+        if kind != .ordinary { text += " \(kind.rawValue)" }
+        if let bug { text += " --bug \(bug.rawValue)" }
+        if let mutation { text += " --mutation \(mutation.rawValue)" }
+        return text
+    }
 }
 
 @main
@@ -75,73 +84,94 @@ enum SimCommand {
             print(SimOptions.usage)
             exit(2)
         }
-        var hasPassed = true
+        var verdict = SimulationVerdict()
         if options.triesMutations {
-            hasPassed = await tryMutations(options)
+            verdict = await tryMutations(options)
         } else {
-            for bug in options.bugs where await !runSeeds(options, bug) { hasPassed = false }
+            for bug in options.bugs {
+                let part = await runSeeds(options, bug)
+                verdict.passed += part.passed
+                verdict.failures += part.failures
+            }
         }
-        exit(hasPassed ? 0 : 1)
+        for line in verdict.lines { print(line) }
+        exit(verdict.failures.isEmpty ? 0 : 1)
     }
 
-    private static func runSeeds(_ options: SimOptions, _ bug: FoundBug?) async -> Bool {
-        var totals = SimTotals()
-        let command =
-            "etcd-sim"
-            + (bug.map { " --bug \($0)" }
-                ?? (options.kind == .ordinary ? "" : " \(options.kind.rawValue)"))
+    /// Runs the seeds, and prints the table of their totals.
+    private static func runSeeds(_ options: SimOptions, _ bug: FoundBug?) async -> SimulationVerdict
+    {
+        var summary = SimulationSummary(kind: options.kind)
+        var verdict = SimulationVerdict()
+        let command = options.command(for: bug)
         await forEach(options.seeds, workers: options.workers) { seed in
             if options.kind == .operator {
                 return OperatorSimulation.run(seed: seed, isVerbose: options.isVerbose)
             }
             return Simulation.run(
                 seed: seed, mutation: options.mutation, bug: bug,
-                damages: options.kind == .corruption,
+                corrupts: options.kind == .corruption,
                 isVerbose: options.isVerbose)
         } take: { outcome in
-            totals.add(outcome)
+            summary.add(outcome)
             if let limit = outcome.limit {
                 print("documented limit in seed \(outcome.seed): \(limit)")
             }
             guard let violation = outcome.violation else { return }
-            print("\(command) --seed \(outcome.seed): \(violation.prefix(1_000))")
-            if totals.failed <= 3 { for line in outcome.tail.suffix(40) { print("    \(line)") } }
-            // A failed precondition in a later run must not take these lines with it.
+            let failure = "\(command) --seed \(outcome.seed): \(violation.prefix(1_000))"
+            verdict.failures.append(failure)
+            if verdict.failures.count <= 3 {
+                print("The last events of seed \(outcome.seed):")
+                for line in outcome.tail.suffix(40) { print("    \(line)") }
+            }
+            // Print the failure now as well, because a later run may crash the simulator.
+            print(failure)
             fflush(nil)
             if options.endsAtViolation { exit(1) }
         }
-        print(bug.map { "\($0): " } ?? "", totals.summary, separator: "")
-        var missing: [Occurrence] = []
-        if bug == nil, options.mutation == nil {
-            let expected = Occurrence.all(of: options.kind)
-            print(expected.map { "\(totals.occurrences[$0]) \($0.rawValue)" }.listed)
-            if totals.ran >= seedsWithEverything {
-                missing = expected.filter { totals.occurrences[$0] == 0 }
-            }
+        verdict.passed = summary.ran - summary.limits - verdict.failures.count
+        var expected: [Occurrence] = []
+        if bug == nil, options.mutation == nil { expected = Occurrence.all(of: options.kind) }
+        print("Summary of \(command)")
+        for line in summary.table(listing: expected) { print(line) }
+        if summary.ran >= seedsWithEverything {
+            let missing = expected.filter { summary.occurrences[$0] == 0 }
+            let lines: [String] = missing.map { "these seeds have no \($0.rawValue)" }
+            verdict.failures = lines + verdict.failures
         }
-        if !missing.isEmpty { print("these seeds have no", missing.map(\.rawValue).listed) }
-        if totals.limits > 0 { print("\(totals.limits) seeds have ended at a documented limit") }
-        print("\(totals.ran - totals.failed - totals.limits) passed, \(totals.failed) failed")
-        return totals.failed == 0 && missing.isEmpty
+        return verdict
     }
 
-    private static func tryMutations(_ options: SimOptions) async -> Bool {
-        var missed = 0
+    /// Plants each bug, and prints a table with the first seed that detects it.
+    private static func tryMutations(_ options: SimOptions) async -> SimulationVerdict {
+        var verdict = SimulationVerdict()
+        print(row("planted bug", "seed", "detected as"))
         await forEach(Mutation.allCases, workers: options.workers) { mutation in
             for seed in options.seeds {
                 let violation = Simulation.run(seed: seed, mutation: mutation).violation
-                if let violation { return (true, "\(mutation), seed \(seed): \(violation)") }
+                if let violation { return (true, row(mutation.rawValue, "\(seed)", violation)) }
             }
             return (false, "\(mutation): no checker has noticed it")
         } take: { isFound, text in
-            print(text.prefix(160))
-            if !isFound { missed += 1 }
+            if isFound {
+                print(text)
+                verdict.passed += 1
+            } else {
+                verdict.failures.append(text)
+            }
         }
-        print("\(Mutation.allCases.count - missed) passed, \(missed) failed")
-        return missed == 0
+        return verdict
     }
 
-    /// Runs `work` for each item, so many at a time, and passes the results to `take`.
+    /// Returns a row of the table of planted bugs, with the beginning of the violation.
+    private static func row(_ name: String, _ seed: String, _ violation: String) -> String {
+        let used: Int = name.count + seed.count
+        let padding = String(repeating: " ", count: max(2, 30 - used))
+        let firstLine: Substring = violation.prefix(while: { !$0.isNewline })
+        return "  \(name)\(padding)\(seed)  \(firstLine.prefix(86))"
+    }
+
+    /// Runs `work` for each item, `workers` at a time, and passes the results to `take`.
     private static func forEach<Item: Sendable, Outcome: Sendable>(
         _ items: some Sequence<Item>, workers: Int, _ work: @escaping @Sendable (Item) -> Outcome,
         take: (Outcome) -> Void
@@ -154,8 +184,4 @@ enum SimCommand {
             for await outcome in group { take(outcome) }
         }
     }
-}
-
-extension [String] {
-    fileprivate var listed: String { joined(separator: ", ") }
 }

@@ -73,7 +73,7 @@ final class EmbeddedReplica {
     /// Adds 1 to the number in the key `starts`, and returns it.
     func countStart() throws -> Int {
         let address = ReplyAddress(port: replies, token: 0)
-        // The state of the previous run may still be in the log; the barrier waits until it is
+        // The state of the previous run may still be in the WAL; the barrier waits until it is
         // applied.
         try complete(handler.reads.linearizableBarrier(address: address))
         let key = Bytes("starts")

@@ -1,4 +1,4 @@
-//  The names of a simulated disk: directories, and the calls of `FileSystem`.
+//  The directories of a simulated disk, and its implementation of `FileSystem`.
 
 package import RuntimeCore
 

@@ -3,7 +3,7 @@
 
 package import RuntimeCore
 
-/// What a crash does to writes that were not synced.
+/// What a crash does to writes that were not fsynced.
 package enum CrashMode: Sendable, CaseIterable {
     /// All unsynced changes are lost.
     case drop
@@ -21,7 +21,7 @@ package struct DiskOperation: Sendable {
 
     package let kind: Kind
     package let path: String
-    /// Of a write.
+    /// The offset of a write.
     package var offset = 0
     /// The size of a write, or the new size of a file.
     package var count = 0
@@ -73,7 +73,7 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
         case file(Inode)
     }
 
-    /// A change of names. It becomes durable when one of its directories is synced.
+    /// A change of names. It becomes durable when one of its directories is fsynced.
     enum Naming {
         case link(path: String, Node)
         case unlink(path: String)
@@ -90,9 +90,9 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     /// How many bytes can still be written, over existing content as well, as on a copy-on-write
     /// file system.
     package var writableBytes = Int.max
-    /// If set, one sync of a file fails after this number of successful ones.
+    /// If set, one fsync of a file fails after this number of successful ones.
     package var syncsBeforeFailure: Int?
-    /// An injected bug that the checkers must find: syncs have no effect.
+    /// An injected bug that the checkers must find: an fsync has no effect.
     package var liesAboutSync = false
     /// Called before each operation, which fails if this returns an error. A write that fails
     /// stores its first half.
@@ -100,8 +100,8 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     /// Called with the path before each read of a file, which fails if this returns an error.
     package var interceptRead: ((String) -> FileError.Kind?)?
     /// Whether the operations that `intercept` rejects fail as on Linux. A write then ends at the
-    /// boundary of a sector. After a sync, the writes that it was to store stay readable until
-    /// `discardCache`, but no later sync stores them.
+    /// boundary of a sector. After an fsync, the writes that it was to store stay readable until
+    /// `discardCache`, but no later fsync stores them.
     package var failsLikeLinux = false
     /// The page size that new mappings report, whatever that of the host is.
     package var kernelPageSize = 4_096
@@ -151,7 +151,7 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     }
 
     /// The content of a file that programs see. A new value is durable at once and visible in
-    /// mappings; `nil` removes the file.
+    /// mappings; `nil` deletes the file.
     package subscript(path: String) -> [UInt8]? {
         get { inode(path)?.current }
         set {
@@ -193,7 +193,7 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
             reason: SimulatedDisk.rejection)
     }
 
-    // MARK: damage
+    // MARK: corruption
 
     /// The sectors of a file whose content is durable, and not only zeros.
     package func syncedSectors(of path: String) -> [Range<Int>] {
@@ -210,7 +210,7 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     /// Changes one of the `syncedSectors`, on the device and in the cache.
     ///
     /// - Parameter bytes: `nil` makes reads of the sector fail. Mapped memory keeps its content.
-    package func damage(_ path: String, at offset: Int, with bytes: [UInt8]?) {
+    package func corrupt(_ path: String, at offset: Int, with bytes: [UInt8]?) {
         guard let inode = inode(path) else { return }
         if let bytes {
             write(bytes, at: offset, in: &inode.current)
@@ -410,7 +410,7 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
         apply(exchange(&inode.unsynced, with: []), to: &inode.durable)
     }
 
-    /// Forgets the writes that a failed sync has lost. Pages that are mapped stay, as on Linux.
+    /// Forgets the writes that a failed fsync has lost. Pages that are mapped stay, as on Linux.
     func discardCache(of inode: Inode) {
         guard failsLikeLinux, inode.mappings.allSatisfy({ $0.mapping == nil }) else { return }
         inode.current = inode.durable

@@ -4,7 +4,7 @@ import Glibc
 package import RuntimeCore
 import RuntimePosix
 
-/// A new directory that is removed together with this object.
+/// A new directory that is deleted together with this object.
 package final class TemporaryDirectory: Sendable {
     package let path: String
 
@@ -17,7 +17,7 @@ package final class TemporaryDirectory: Sendable {
 }
 
 extension FileSystem {
-    /// Creates or replaces a file. Does not sync it.
+    /// Creates or replaces a file. Does not fsync it.
     package func write(_ bytes: [UInt8], to path: String) throws(FileError) {
         let file = try open(path, .replace, permissions: 0o600)
         defer { file.close() }

@@ -142,7 +142,7 @@ extension SimulatedDisk {
     func flip(_ text: String, in paths: [String]) {
         for path in paths {
             for range in (self[path] ?? []).ranges(of: Array(text.utf8)) {
-                damage(path, at: range.lowerBound, with: [Array(text.utf8)[0] ^ 1])
+                corrupt(path, at: range.lowerBound, with: [Array(text.utf8)[0] ^ 1])
             }
         }
     }

@@ -1,4 +1,5 @@
-//  What `AdmissionDriver` is in the daemon. Every process of a run goes through `Admission`.
+//  The simulated counterpart of `AdmissionDriver`. Every simulated process starts through
+//  `Admission`.
 
 import EtcdAdmission
 import EtcdDataDirectory
@@ -10,10 +11,10 @@ import RuntimeCore
 import TestSupport
 
 extension SimulatedMember {
-    /// A process, also before and without its roles.
+    /// A simulated process. It exists before its roles start, and may never start them.
     final class Start {
         let local: LocalMember
-        /// What `local` logs.
+        /// Collects the log messages of `local`.
         let log: ProcedureHost
         /// Whether the process has restarted itself after `--force-new-cluster` had been dropped.
         let ignoresForce: Bool
@@ -21,7 +22,7 @@ extension SimulatedMember {
         var isStopping = false
         /// The replica, while its roles do not run.
         var opened: Process?
-        /// The time of the run before which a process without roles does nothing.
+        /// The virtual time until which a process without roles is paused.
         var pausedUntil: UInt64 = 0
 
         fileprivate init(on member: SimulatedMember, ignoresForce: Bool) {
@@ -58,11 +59,12 @@ extension SimulatedCluster {
         if random.oneIn(4) { planDiskFault(of: member, inStart: true) }
         let start = SimulatedMember.Start(on: member, ignoresForce: ignoresForce)
         member.start = start
-        custody?.noteStart(of: member)
+        operatorChecks?.noteStart(of: member)
         try admit(member, Admission(start.local))
     }
 
-    /// Gives an added member what `member add` prints. Returns false if no member lists it yet.
+    /// Gives an added member the settings that `member add` prints. Returns false if no member
+    /// lists it yet.
     private func copySettings(to member: SimulatedMember) -> Bool {
         let lists = members.compactMap(\.process?.replica.members.list)
         guard let list = lists.first(where: { $0.contains { $0.id == member.id } }) else {
@@ -83,7 +85,7 @@ extension SimulatedCluster {
     func acceptClients(on member: SimulatedMember) {
         guard let local = member.start?.local else { return }
         if local.hasFormerRole {
-            custody?.noteServing(member)
+            operatorChecks?.noteServing(member)
             return local.noteServing()
         }
         host(member).after(Self.pollNanoseconds) { [unowned self] in acceptClients(on: member) }
@@ -133,14 +135,16 @@ extension SimulatedCluster {
             trace.add(time.now, member.number, String(text.prefix(300)))
             member.logged.insert(text)
             if text.hasPrefix("cannot become a voter") { member.lastReason = text }
-            if text.hasPrefix("the other members need this one") { custody?.noteNeeded(member) }
+            if text.hasPrefix("the other members need this one") {
+                operatorChecks?.noteNeeded(member)
+            }
             for (message, occurrence) in Self.occurrences where text.hasPrefix(message) {
                 occurrences[occurrence] += 1
             }
             if text.hasPrefix("repaired the member"), member.start?.local.isServing == true,
                 exchange(&member.corruption.isHealing, with: false)
             {
-                occurrences[.healedLog] += 1
+                occurrences[.repairedWAL] += 1
             }
             if level >= .error, plan.hasOneLineage, !member.corruption.wasCorrupted {
                 throw Violation(description: "false alarm of m\(member.number): \(text)")
@@ -181,7 +185,7 @@ extension SimulatedCluster {
         case .open(let mode): try respond(try open(member, start, mode))
         case .announce(let text):
             member.lastReason = text
-            // Of two members, one that has lost acknowledged entries waits for `recover`.
+            // In a cluster of two, a member that has lost acknowledged entries waits for `recover`.
             if start.local.situation == .lostQuorum, member.corruption.mayNeedOperator {
                 throw OperatorNeeded()
             }
@@ -194,16 +198,16 @@ extension SimulatedCluster {
     )
         throws -> Admission.Event
     {
-        try custody?.check(mode, of: member)
+        try operatorChecks?.check(mode, of: member)
         if case .existingCluster(let local, _, _) = mode, plan.hasOneLineage,
             let owner = members.first(where: { $0.id == local.id && $0 !== member })
         {
-            throw Violation(description: "m\(member.number) starts with the id of m\(owner.number)")
+            throw Violation(description: "m\(member.number) starts with the ID of m\(owner.number)")
         }
         do {
             let (process, summary, wasTorn) = try member.open(mode)
-            custody?.noteOpened(mode, by: member)
-            if wasTorn { occurrences[.tornLog] += 1 }
+            operatorChecks?.noteOpened(mode, by: member)
+            if wasTorn { occurrences[.tornWAL] += 1 }
             start.opened = process
             start.isListening = true
             return .opened(
@@ -223,14 +227,14 @@ extension SimulatedCluster {
             member.kill()
             return planRestart(of: member)
         }
-        try custody?.checkVoting(of: member, start.local)
+        try operatorChecks?.checkVoting(of: member, start.local)
         process.startRoles(diskFaults: member.diskFaults, random: member.random.split())
         member.process = process
         member.refusal = nil
         trace.add(time.now, member.number, "starts as \(member.id)")
         for peer in members { peer.process?.connectivity.disconnect(member.id) }
         if plan.hasOneLineage { try checkers.restarted(member) }
-        // Only these runs have directories with a former id.
+        // Only in these runs can a data directory have the ID of a former member.
         if plan.corruption != nil || !plan.hasOneLineage { dialPeers(of: member) }
         try startProcedures(of: member)
         try admit(member, Admission(start.local))
@@ -249,7 +253,7 @@ extension SimulatedCluster {
         trace.add(time.now, member.number, "ends: \("\(reason)".prefix(300))")
         member.kill()
         if hadRoles { refuseConnections(to: member) }
-        try custody?.checkFiles(of: member, start)
+        try operatorChecks?.checkFiles(of: member, start)
         switch reason {
         case .signal: return
         case .removed: member.refusal = .removed

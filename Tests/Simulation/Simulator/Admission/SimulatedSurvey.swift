@@ -54,9 +54,9 @@ extension SimulatedCluster {
         return parsed
     }
 
-    /// The planted bug takes silence for the last offer.
+    /// For a planted bug: returns the last bootstrap offer of a peer that does not respond.
     private func invented(for url: String) -> PeerReport? {
-        plan.mutation == .silenceIsEmptiness ? machine(at: [url])?.lastOffer : nil
+        plan.mutation == .reusesLastOffer ? machine(at: [url])?.lastOffer : nil
     }
 
     func hashes(
@@ -79,7 +79,9 @@ extension SimulatedCluster {
         of source: Member, to member: SimulatedMember, in host: SimulatedHost,
         _ done: @escaping SimulatedHost.Action<Admission.Event>
     ) {
-        if machine(at: source.peerURLs)?.release.program == .etcd, plan.hasUsers, !member.hasLogin {
+        if machine(at: source.peerURLs)?.release.program == .etcd, plan.hasUsers,
+            !member.hasCredentials
+        {
             let error = BootstrapError(description: "permission denied", situation: .noLogin)
             return host.after(0) { try done(.failed(error)) }
         }

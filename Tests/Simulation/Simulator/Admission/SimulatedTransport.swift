@@ -1,4 +1,4 @@
-//  What the peer transport decides: which machine a message reaches, and whom it rejects.
+//  The simulated peer transport: which machine a message reaches, and which senders are rejected.
 
 import EtcdAdmission
 import EtcdMembership
@@ -10,22 +10,22 @@ import RuntimeCore
 extension SimulatedCluster {
     private static let dialNanoseconds: UInt64 = 100_000_000
 
-    /// Returns the machine that receives the messages of `sender` for this id.
+    /// Returns the machine that receives the messages of `sender` for this ID.
     func receiver(_ id: MemberID, of sender: SimulatedMember) -> SimulatedMember? {
         if plan.hasOneLineage { return member(id) }
         let copies = members.filter { $0.id == id && isConnected($0, to: sender) }
         return copies.first { knows(sender, theAddressOf: $0) } ?? copies.first
     }
 
-    /// Returns whether a message that has arrived is passed on. If all members of a run have one
-    /// history, the transport must never keep two of them apart.
+    /// Returns whether a received message is passed to the replica. If all members of a run have
+    /// the same lineage, the transport must never take one of them for another lineage.
     func admits(_ sender: SimulatedMember, as id: MemberID, at target: SimulatedMember) throws
         -> Bool
     {
         guard plan.hasOneLineage else { return sender.id == id && isConnected(sender, to: target) }
         guard sender.id == id, hasOtherLineage(sender, than: target) else { return true }
         throw Violation(
-            description: "m\(target.number) takes m\(sender.number) for another history")
+            description: "m\(target.number) takes m\(sender.number) for another lineage")
     }
 
     /// Whether two running members accept each other. It suffices that one can dial the other.
@@ -49,8 +49,8 @@ extension SimulatedCluster {
         member.process?.replica.members.member(peer.id)?.peerURLs.contains(peer.peerURL) == true
     }
 
-    /// Lets a process dial its peers as long as it runs. That tells a process without a log that a
-    /// cluster expects a member there, and a removed member that it is removed.
+    /// Lets a process dial its peers for as long as it runs. From these connections, a process
+    /// without a WAL learns that a cluster expects it, and a removed member learns of its removal.
     func dialPeers(of member: SimulatedMember) {
         host(member).after(Self.dialNanoseconds) { [unowned self] in
             guard let process = member.process else { return }

@@ -9,14 +9,14 @@ struct BackupPlan: Sendable {
     /// The faults of the store.
     var fails = false
     var fills = false
-    var damages = false
+    var corrupts = false
     /// The size of each member's `ArchiveBuffer`; `nil` without an archive.
     var archiveBytes: Int?
 
     /// Returns `nil` for a run without backups.
     static func draw(_ random: inout RandomSource, for plan: SimulationPlan) -> BackupPlan? {
         switch plan.mutation {
-        case .trustsCorruptedBackups?: return BackupPlan(retention: .newest(1), damages: true)
+        case .trustsCorruptedBackups?: return BackupPlan(retention: .newest(1), corrupts: true)
         case .keepsTooFewBackups?, .continuesOtherLine?: return BackupPlan()
         case .stopsBackups?: return BackupPlan(fails: true)
         case nil where plan.releases.kind != .mixed && random.oneIn(3):
@@ -26,7 +26,7 @@ struct BackupPlan: Sendable {
             return BackupPlan(
                 intervalNanoseconds: random.oneIn(3) ? 4_000_000_000 : 1_000_000_000,
                 retention: retentions[random.below(retentions.count)], fails: random.oneIn(2),
-                fills: random.oneIn(2), damages: random.oneIn(2),
+                fills: random.oneIn(2), corrupts: random.oneIn(2),
                 archiveBytes: random.oneIn(2) ? 16 << 10 : ArchiveBuffer.standardBytes)
         default: return nil
         }
@@ -34,6 +34,6 @@ struct BackupPlan: Sendable {
 
     var summary: String {
         " backups=\(intervalNanoseconds / 1_000_000_000)s/\(retention) storeFails=\(fails) "
-            + "storeFills=\(fills) storeDamages=\(damages) archive=\(archiveBytes ?? 0)"
+            + "storeFills=\(fills) storeCorrupts=\(corrupts) archive=\(archiveBytes ?? 0)"
     }
 }

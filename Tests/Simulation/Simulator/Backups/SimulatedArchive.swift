@@ -36,14 +36,14 @@ struct SimulatedArchive {
         v2Keys[process.replica.status.applied.rawValue] = .some(Self.keys(of: process.v2State))
     }
 
-    /// Returns the periods of the cluster's own backups.
+    /// Returns the archive periods of this cluster's backups.
     func periods(in store: SimulatedStore) -> [ArchivePeriod] {
         let own = store.present.filter { $0.savedAt > 0 }.map(\.backup)
         return ArchivePeriod.all(BackupLine.all(in: own).first?.backups ?? [], segments)
     }
 
-    /// Restores a random point from a random backup, through random ones of overlapping segments,
-    /// and compares the result with the cluster's state at that point.
+    /// Restores a random point in time from a random backup, and compares the result with the
+    /// cluster's state at that point. Where segments overlap, the choice among them is random.
     func checkRestore(
         in store: SimulatedStore, _ cluster: SimulatedCluster, _ random: inout RandomSource
     ) throws {

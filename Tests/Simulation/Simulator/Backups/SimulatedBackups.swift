@@ -44,7 +44,7 @@ final class SimulatedBackups {
     private var healedAt: UInt64?
     /// By member: the last process that has started its procedure.
     private var incarnations: [Int: Int] = [:]
-    /// The line of the first saved backup. No fault of a run is a reason for another one.
+    /// The backup line of the first saved backup. No simulated fault may start another backup line.
     private var line: String?
 
     init(plan: BackupPlan, cluster: SimulatedCluster, random: inout RandomSource) {
@@ -74,7 +74,8 @@ final class SimulatedBackups {
     private var now: UInt64 { cluster.time.now }
     private var mutation: Mutation? { cluster.plan.mutation }
 
-    /// Starts the procedure of each process that has published its start, and injects faults.
+    /// Starts the backup procedure in each process that has published its attributes, and injects
+    /// faults.
     private func supervise() {
         cluster.after(100_000_000) { [self] in
             for member in cluster.running {
@@ -169,11 +170,11 @@ final class SimulatedBackups {
             cluster.trace.add(now, nil, "the store fills up")
             store.capacity = store.usedBytes + random.below(SimulatedStore.fileBytes)
         case 3: store.capacity = .max
-        case 4 where plan.damages, 5 where plan.damages:
+        case 4 where plan.corrupts, 5 where plan.corrupts:
             let own = store.present.filter { $0.savedAt > 0 }.suffix(3)
-            if let file = own.randomElement(using: &random) { damage(file.backup.file.name) }
+            if let file = own.randomElement(using: &random) { corrupt(file.backup.file.name) }
         case 6 where cluster.plan.clockJumps:
-            // Further than the jumps of the other faults: beyond every retention, and back.
+            // The clock jumps further than in other faults: beyond every retention, and back.
             let member = cluster.members[random.below(cluster.members.count)]
             let jump = Int64(random.oneIn(2) ? 20 : -20) * 1_000_000_000
             cluster.trace.add(now, member.number, "clock is wrong by \(jump / 1_000_000)ms")
@@ -183,11 +184,11 @@ final class SimulatedBackups {
         }
     }
 
-    /// Changes a file, truncates it or removes it.
-    private func damage(_ name: String) {
-        cluster.trace.add(now, nil, "\(name) is damaged")
+    /// Changes, truncates or deletes a file.
+    private func corrupt(_ name: String) {
+        cluster.trace.add(now, nil, "\(name) is corrupted")
         cluster.occurrences[.corruptedBackup] += 1
-        store.damage(name, size: SimulatedStore.fileBytes / (random.oneIn(3) ? 2 : 1), at: now)
+        store.corrupt(name, size: SimulatedStore.fileBytes / (random.oneIn(3) ? 2 : 1), at: now)
         if random.oneIn(4) { store.remove(name, at: now) }
     }
 
@@ -305,10 +306,10 @@ final class SimulatedBackups {
         cluster.occurrences[.savedBackup] += 1
         store.write(file, at: now)
         archive.images[name] = job.state.image
-        // It may replace a damaged file of the same name.
+        // It may replace a corrupted file of the same name.
         job.state.look.corrupted.remove(name)
         let rarity = mutation == .trustsCorruptedBackups ? 2 : 5
-        if plan.damages, !cluster.isHealed, random.oneIn(rarity) { damage(file.name) }
+        if plan.corrupts, !cluster.isHealed, random.oneIn(rarity) { corrupt(file.name) }
         request(job) { [self] in
             let response = check(file.name)
             if case .done = response { return .saved(file) }

@@ -1,10 +1,10 @@
-//  The store of the backups, and the check of each removal from it.
+//  The simulated backup store, which checks every deletion.
 
 import EtcdBackupPolicy
 import RuntimeCore
 
-/// Files without content, which are intact or not. It remembers removed ones, because a member
-/// cannot know what has happened since it looked.
+/// A store whose files have no content, and are either intact or corrupted. It remembers deleted
+/// files, because a member cannot know what has happened since it listed the store.
 struct SimulatedStore {
     struct File {
         var backup: StoredBackup
@@ -21,11 +21,11 @@ struct SimulatedStore {
         let began: UInt64
         /// The member's wall clock at that time.
         let wall: WallTime
-        /// The line that its history continues.
+        /// The backup line that the member's lineage continues.
         var line: String?
         /// Whether the store has no room for that backup.
         var lacksRoom = false
-        /// The files that it has found damaged.
+        /// The files in which the member has detected corruption.
         var corrupted: Set<BackupName> = []
     }
 
@@ -68,13 +68,13 @@ struct SimulatedStore {
         if let position = position(of: name) { files[position].removedAt = time }
     }
 
-    mutating func damage(_ name: String, size: Int = fileBytes, at time: UInt64) {
+    mutating func corrupt(_ name: String, size: Int = fileBytes, at time: UInt64) {
         guard let position = position(of: name), files[position].corruptedAt == .max else { return }
         files[position].corruptedAt = time
         files[position].backup = StoredBackup(StoredFile(name: name, size: size))!
     }
 
-    /// Returns why a member must not remove a file; `nil` if it may.
+    /// Returns why a member must not delete a file; `nil` if it may.
     func objection(toRemoving file: File, in look: Look, by plan: BackupPlan) -> String? {
         let backup = file.backup.name
         if file.savedAt == 0 || backup.line != look.line { return "it belongs to another line" }

@@ -15,7 +15,7 @@ package struct Divergence {
         case periodic, compactions
     }
 
-    /// The id of the changed member.
+    /// The ID of the changed member.
     package let planted: UInt64
     /// The members that the alarms name, after several checks.
     package let named: [UInt64]

@@ -11,7 +11,8 @@ import RuntimeCore
 final class LeaseCall {
     let lease: Int64
     let isKeepAlive: Bool
-    /// The time of the run at which it was sent. A renewal counts from here.
+    /// The virtual time at which the request was sent. A keep-alive extends the lease from this
+    /// time.
     let start: UInt64
     var outcome: LeaseQuery.Outcome?
 
@@ -23,8 +24,9 @@ final class LeaseCall {
 }
 
 extension SimulatedMember.Process {
-    /// Records a pause of the consensus role, in times of the run. A leader notices one of half an
-    /// election timeout, and then doubts for two of them; the margins are for clocks that drift.
+    /// Records a pause of the consensus role, in virtual time. A leader notices a pause of half an
+    /// election timeout, and then distrusts its leadership for two election timeouts. The margins
+    /// allow for clock drift.
     func noteStall(from start: UInt64, to end: UInt64) {
         // Before its first tick, a member leads no term that the pause could end.
         guard replica.status.lastProgressAt != nil else { return }
@@ -95,7 +97,8 @@ extension SimulatedCluster {
 }
 
 extension SimulatedMember {
-    /// Whether this member is sure to lead, and has a live lease that no committed entry revokes.
+    /// Whether this member is certainly the leader, and the lease is live and not revoked by a
+    /// committed entry.
     fileprivate func mustRenewAtOnce(_ lease: Int64) -> Bool {
         let (status, lessor) = (process!.replica.status, process!.replica.v3.lessor)
         let now = clock.monotonic()

@@ -1,6 +1,6 @@
-//  Leases while the leader changes again and again (MVCCAndWatch.md, "Leases across leaders"): a
-//  crash or a stop restarts their TTLs, a transfer does not, and none writes anything for them.
-//  `KVOracle` checks that none ends early.
+//  Checks leases across repeated leader changes. A crash or a stop of the leader restarts their
+//  TTLs, and a leadership transfer does not. No leader change writes entries for them
+//  (MVCCAndWatch.md, "Leases across leaders"). `KVOracle` checks that no lease expires early.
 
 import EtcdLease
 import EtcdProto
@@ -12,10 +12,10 @@ import RuntimeCore
 
 extension Simulation {
     private static let second: UInt64 = 1_000_000_000
-    /// What a lease gets once: two election timeouts from a promotion, the grace period of the
-    /// transfers, and the time for its revocation.
+    /// The extra time that a lease may live in total: two election timeouts from a promotion, the
+    /// grace period of the transfers, and the time for its revocation.
     private static let allowance = 6 * second
-    /// What a transfer may add, because the leader looks at the time only at intervals.
+    /// The extra time for each transfer, because the leader reads its clock only at intervals.
     private static let allowancePerTerm = second / 5
 
     /// Grants leases to a healthy cluster, and replaces its leader until the first lease, which is
@@ -32,7 +32,7 @@ extension Simulation {
         let termMax = UInt64(ttl) * Self.second / [2, 2, 3, 8][random.below(4)]
         var unrenewed = (2...12 as ClosedRange<Int64>)[...]
         var crashes = random.below(3)
-        // The slowest clock may measure all of it.
+        // The member with the slowest clock may be the leader all the time.
         let life =
             (UInt64(ttl) * Self.second + Self.allowance) / 1_000
             * UInt64(1_000 + 2 * plan.clockDriftPerMille)
@@ -58,7 +58,7 @@ extension Simulation {
             $0.cluster.checkers.oracle.model.leases.isEmpty && $0.isSettled
         }
         if cluster.checkers.oracle.leaseRecords != records {
-            throw Violation(description: "renewals or elections have added entries for leases")
+            throw Violation(description: "keep-alives or elections have added entries for leases")
         }
     }
 
@@ -77,11 +77,11 @@ extension Simulation {
         return primary!
     }
 
-    /// Lets time pass until a primary that no longer asks for the times of leases has led for so
-    /// long. Returns that time.
+    /// Advances the time until a primary has led for `nanoseconds`, and no longer asks its
+    /// predecessor for the remaining TTLs. Returns that time.
     private mutating func lead(for nanoseconds: UInt64) throws -> UInt64 {
         var (led, last) = (UInt64(0), cluster.time.now)
-        try wait(until: last + nanoseconds + Self.livenessNanoseconds, "nobody leads: ") {
+        try wait(until: last + nanoseconds + Self.livenessNanoseconds, "there is no leader: ") {
             let now = $0.cluster.time.now
             if let status = $0.primary?.process?.replica.status,
                 status.predecessor?.term.next != status.term
@@ -101,7 +101,7 @@ extension Simulation {
         try cluster.queryLease(.renew(lease), from: .client(CallContext()), at: leader) {
             call.outcome = $0
         }
-        try wait(until: call.start + Self.livenessNanoseconds, "a renewal does not end: ") { _ in
+        try wait(until: call.start + Self.livenessNanoseconds, "a keep-alive does not end: ") { _ in
             call.outcome != nil
         }
         if case .success(let renewed)? = call.outcome {
@@ -109,7 +109,8 @@ extension Simulation {
         }
     }
 
-    /// Nobody knows the last renewals afterwards, so every lease is due a full TTL.
+    /// Crashes the leader. Its last keep-alives are lost with it, so every lease must get a full
+    /// TTL.
     private mutating func crashLeader(of ttl: Int64) throws {
         let leader = try awaitPrimary()
         for lease in leader.liveLeases {
@@ -120,8 +121,8 @@ extension Simulation {
         }
     }
 
-    /// The leader's own clients cannot send keep-alives until it is back, so every lease that it
-    /// leaves behind is due a full TTL.
+    /// Stops the leader. Its clients cannot send keep-alives until it is back, so every remaining
+    /// lease must get a full TTL.
     private mutating func stopLeader(of ttl: Int64) throws {
         let (leader, began) = (try awaitPrimary(), cluster.time.now)
         var live = leader.liveLeases
@@ -133,8 +134,8 @@ extension Simulation {
         for lease in live { cluster.checkers.oracle.renewed(lease, seconds: ttl, now: began) }
     }
 
-    /// Returns false if the TTLs may restart: the election took more than one term, or the network
-    /// has lost the times.
+    /// Transfers the leadership. Returns false if the TTLs may restart, because the election took
+    /// more than one term or the network has lost the remaining TTLs.
     private mutating func transferLeadership() throws -> Bool {
         let leader = try awaitPrimary()
         let term = leader.process!.replica.status.term
@@ -143,7 +144,8 @@ extension Simulation {
         let next = others[random.below(others.count)]
         cluster.trace.add(cluster.time.now, nil, "transfer to m\(next.number)")
         leader.process!.handler.proposer.transferLeadership(to: next.id)
-        // The member may be a learner, or down. An early leader defers the transfer.
+        // The member may be a learner, or down. A leader that was elected early defers the
+        // transfer.
         let end = cluster.time.now + 3 * Self.second
         try wait(until: end + Self.livenessNanoseconds, "time stands still: ") {
             $0.cluster.time.now >= end || $0.primary !== leader

@@ -1,4 +1,4 @@
-//  The procedures that the daemon runs at a start, in the background and before a stop.
+//  The procedures that the daemon runs at startup, in the background and before a stop.
 
 import EtcdMembership
 import EtcdReplica
@@ -11,7 +11,8 @@ package struct HashCheckPlan: Sendable {
     package var checksAtStart = false
     package var checksPeriodically = false
     package var checksCompactions = false
-    /// Whether the data of a member is changed. Otherwise no check may find anything.
+    /// Whether the run changes the data of a member. Otherwise no check may report a data
+    /// inconsistency.
     package var isPlanted = false
 
     static func draw(_ random: inout RandomSource) -> HashCheckPlan {

@@ -11,7 +11,8 @@ import RuntimeCore
 extension SimulatedCluster {
     typealias Respond = (PeerResponse) throws -> Void
 
-    /// Calls `respond` once in the running process of `sender`, unless that ends before.
+    /// Sends a query, and calls `respond` once in the process of `sender`, unless that process ends
+    /// first.
     func send(_ query: PeerQuery, from sender: SimulatedMember, respond: @escaping Respond) {
         let process = sender.process!
         let (urls, timeout) =
@@ -58,18 +59,18 @@ extension SimulatedCluster {
             try serve(query, at: members[target], reply)
         }
         guard case .leaseTimes = query, random.oneIn(3) else { return }
-        // A copy arrives so late that the member may lead again.
+        // A duplicate arrives so late that the member may be the leader again.
         let late = arrival + random.next(upperBound: 10_000_000_000)
         schedule(in: members[target], at: late) { [unowned self] in
             try serve(query, at: members[target], reply)
         }
     }
 
-    /// Whether no response with the times of leases arrives from the leader of this term. Later
-    /// terms lose none, so that leases end although the leader keeps changing.
+    /// Whether the network loses all responses with the remaining TTLs from the leader of this
+    /// term. Later terms lose none, so that leases expire although the leader keeps changing.
     func losesLeaseTimes(of term: Term) -> Bool { [4, 7, 14, 21].contains(term.rawValue) }
 
-    /// `nil` if the request or response is lost.
+    /// Returns the arrival time; `nil` if the request or response is lost.
     func arrival(from: Int, to: Int) -> UInt64? {
         let delay = 1_000 * UInt64(20 + random.below(plan.latencyMicrosecondsMax))
         let arrival = network.arrival(

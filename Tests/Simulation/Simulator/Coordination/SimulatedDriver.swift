@@ -15,7 +15,7 @@ final class ProcedureHost {
     var leaseInheritance: SimulatedDriver<LeaseInheritance>?
     /// Whether the process has told its peers that it stops. It runs on if the faults end first.
     var hasAnnouncedStop = false
-    /// The times of the run at which a leader must know that its consensus role was paused.
+    /// The virtual times at which a leader must know that its consensus role was paused.
     var stalls: [Range<UInt64>] = []
     private var waiters: [UInt64: (Reply) throws -> Void] = [:]
     private var tokens: UInt64 = 0
@@ -111,8 +111,8 @@ extension SimulatedCluster {
             at: max(due, time.now))
     }
 
-    /// Passes replies to the procedures of a process, and traces what they have logged. They log
-    /// errors only about data that differs between members.
+    /// Passes replies to the procedures of a process, and traces their log messages. They log
+    /// errors only about a data inconsistency.
     func dispatchProcedures(of member: SimulatedMember, _ process: SimulatedMember.Process) throws {
         let host = process.procedures
         for reply in host.port.take() {

@@ -12,13 +12,13 @@ import TestSupport
 final class DiskFaults {
     enum Fault {
         case crash
-        /// So many operations in a row fail.
+        /// This number of consecutive operations fail.
         case errors(Int)
         case readError
     }
 
-    /// The operations among which a fault chooses. Without the narrow ones, nearly all faults would
-    /// hit the appends of the log.
+    /// The disk operations that a fault can hit. Without the narrow targets, nearly all faults
+    /// would hit appends to the WAL.
     enum Target: CaseIterable {
         case any, log, database, snapshot, index, name, sync
 
@@ -71,7 +71,7 @@ final class DiskFaults {
         case .crash where isDue():
             crashImage = SimulatedDisk(copying: disk)
             let places: [(Target, Occurrence)] = [
-                (.log, .crashInLog), (.database, .crashInDatabase), (.snapshot, .crashInSnapshot),
+                (.log, .crashInWAL), (.database, .crashInDatabase), (.snapshot, .crashInSnapshot),
                 (.index, .crashInIndex),
             ]
             for (place, crash) in places where place.includes(operation) { occurrences[crash] += 1 }

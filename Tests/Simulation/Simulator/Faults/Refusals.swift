@@ -28,11 +28,12 @@ extension SimulatedCluster {
             reportRefusals(by: leader, to: peer) { [unowned self] in time.now < end && !isHealed }
             guard cutsLinks else { continue }
             network.cutBoth(leader, peer)
-            agenda.plan(.action { [unowned self] in network.mend(leader, peer) }, at: end)
+            agenda.plan(.action { [unowned self] in network.reconnect(leader, peer) }, at: end)
         }
     }
 
-    /// Reports each of the next dials of `peer` that finds `isRefused` true.
+    /// Reports a refused connection for each of the next dials of `peer` at which `isRefused` is
+    /// true.
     private func reportRefusals(
         by member: SimulatedMember, to peer: SimulatedMember, isRefused: @escaping () -> Bool
     ) {

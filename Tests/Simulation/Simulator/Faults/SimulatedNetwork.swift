@@ -21,7 +21,7 @@ struct SimulatedNetwork {
 
     init(random: RandomSource) { self.random = random }
 
-    /// `nil` if the message is lost.
+    /// Returns the arrival time; `nil` if the message is lost.
     mutating func arrival(from: SimulatedMember, to: SimulatedMember, at time: UInt64, isLost: Bool)
         -> UInt64?
     {
@@ -44,7 +44,7 @@ struct SimulatedNetwork {
     }
     mutating func heal() { cut.removeAll() }
 
-    mutating func mend(_ a: SimulatedMember, _ b: SimulatedMember) {
+    mutating func reconnect(_ a: SimulatedMember, _ b: SimulatedMember) {
         cut.subtract([Link(from: a, to: b), Link(from: b, to: a)])
     }
 

@@ -12,7 +12,7 @@ struct LeadershipPlan: Sendable {
 
     /// The members with a lower number have a slow disk.
     var slowMembers: Int
-    /// By the number of the member; further members have the default.
+    /// The leader priorities, by member number. Further members have the default priority.
     var priorities: [Int8]
 
     /// Returns `nil` for a run with equal members.
@@ -37,14 +37,14 @@ struct LeadershipPlan: Sendable {
 
     func priority(of number: Int) -> Int8 { number < priorities.count ? priorities[number] : 0 }
 
-    /// Higher for a better leader.
+    /// Returns a number that is higher for a better leader.
     func rank(of number: Int) -> Int { Int(priority(of: number)) + (number < slowMembers ? 0 : 10) }
 
     var summary: String { " slowDisks=\(slowMembers) priorities=\(priorities)" }
 }
 
 extension SimulatedCluster {
-    /// Returns how much longer than others a member's log role has taken for these outputs.
+    /// Returns the extra time that a slow disk adds to these outputs of the WAL role.
     func slowness(of member: SimulatedMember, _ outputs: [WALOutput]) -> UInt64 {
         let hasSynced = outputs.contains { output in
             if case .persisted(let number) = output { number > 0 } else { false }

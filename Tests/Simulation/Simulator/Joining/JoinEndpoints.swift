@@ -12,12 +12,14 @@ import EtcdStateMachine
 import Raft
 import RuntimeCore
 
-/// What `JoinClient` is in the daemon. Each response arrives in the host that has asked.
+/// The simulated counterpart of `JoinClient`. Each response arrives in the host that sent the
+/// request.
 final class JoinEndpoints {
     typealias Response<Value> = (Result<Value, ServerError>) throws -> Void
 
-    /// The five seconds of `ClusterView`, by a clock that is as fast as any of a run.
-    private static let silenceNanoseconds: UInt64 = 4_750_000_000
+    /// The five seconds after which `ClusterView` counts a member as unreachable, on the fastest
+    /// simulated clock.
+    private static let unreachableNanoseconds: UInt64 = 4_750_000_000
 
     private unowned let cluster: SimulatedCluster
     private unowned let local: SimulatedMember
@@ -25,8 +27,8 @@ final class JoinEndpoints {
     private let calls: SimulatedCalls
     private var random: RandomSource
     private var endpoint: SimulatedMember?
-    /// For how long each member had really been silent at the last survey.
-    private var silence: [MemberID: UInt64] = [:]
+    /// How long each member had really been unreachable at the last survey.
+    private var downtime: [MemberID: UInt64] = [:]
 
     init(of member: SimulatedMember, in host: SimulatedHost) {
         cluster = host.cluster
@@ -49,7 +51,7 @@ final class JoinEndpoints {
             outbound: outbound, inbound: outbound && !local.blocked.contains(member.number))
     }
 
-    /// The client ports of a member are closed until it serves. Runs with one history ignore that,
+    /// The client ports of a member are closed until it serves. Runs with one lineage ignore that,
     /// because a cluster without a leader may have closed them only after a restart.
     private var reachableEndpoint: SimulatedMember? {
         endpoint.flatMap {
@@ -57,7 +59,7 @@ final class JoinEndpoints {
         }
     }
 
-    private var isRefused: Bool { cluster.plan.hasUsers && !local.hasLogin }
+    private var isRefused: Bool { cluster.plan.hasUsers && !local.hasCredentials }
 
     // MARK: procedures
 
@@ -213,16 +215,16 @@ final class JoinEndpoints {
             cluster.machine(at: $0.peerURLs)?.start?.local.report(for: .none, of: 0).isLeaving
                 == true
         }.map(\.id)
-        silence = [:]
+        downtime = [:]
         for id in members.map(\.id) where survey.reports[id] == nil {
             guard let leader = cluster.member(survey.leader)?.process else { break }
-            silence[id] = cluster.time.now - (leader.received[id]?.time ?? 0)
+            downtime[id] = cluster.time.now - (leader.received[id]?.time ?? 0)
         }
         // A connection to a machine that is down fails at once, or by a timeout.
         let waits = survey.reports.count < members.count && random.oneIn(4)
         host.after(waits ? 2_000_000_000 : latency()) {
             survey.time = host.clock.now().monotonic
-            if host.cluster.plan.mutation == .countsSurveyAsSilence { survey.began = survey.time }
+            if host.cluster.plan.mutation == .countsSurveyAsDowntime { survey.began = survey.time }
             try response(.success(survey))
         }
     }
@@ -246,14 +248,14 @@ final class JoinEndpoints {
     private func remove(_ id: MemberID, _ response: @escaping Response<[Member]>)
         throws
     {
-        // The entry of an earlier start has no machine, or this one.
+        // A member that an earlier join attempt added has either no machine or this one.
         if let member = cluster.member(id), member !== local, cluster.plan.hasOneLineage {
             let isNamed = [member.name, "\(id)"].contains(local.settings.newcomer.replaces)
-            guard isNamed, silence[id] ?? 0 >= Self.silenceNanoseconds else {
+            guard isNamed, downtime[id] ?? 0 >= Self.unreachableNanoseconds else {
                 throw Violation(
                     description: "the newcomer removes m\(member.number), "
                         + (isNamed
-                            ? "which ran \((silence[id] ?? 0) / 1_000_000)ms before the survey"
+                            ? "which ran \((downtime[id] ?? 0) / 1_000_000)ms before the survey"
                             : "which --replace does not name"))
             }
             cluster.occurrences[.replacement] += 1
@@ -283,7 +285,7 @@ final class JoinEndpoints {
     ) {
         guard let member else { return respond(.failure(.stopped), response) }
         cluster.trace.add(cluster.time.now, member.number, "the newcomer \(action)")
-        if let violation = cluster.custody?.lackOfPermission(of: local, for: action) {
+        if let violation = cluster.operatorChecks?.lackOfPermission(of: local, for: action) {
             return cluster.after(0) { throw violation }
         }
         calls.send(to: member, request) { [self] result in
@@ -297,7 +299,8 @@ final class JoinEndpoints {
         }
     }
 
-    /// Most voters must have their data, so that the cluster can go on without the newcomer's help.
+    /// Checks that a quorum of the voters has its data, so that the cluster works without the
+    /// newcomer.
     private func checkQuorum(of members: [Member], after action: String) throws {
         let voters = members.filter { !$0.isLearner }
         let intact = voters.count {
@@ -312,7 +315,7 @@ final class JoinEndpoints {
 }
 
 extension JoinFailure {
-    /// The same classes as the status codes of gRPC have.
+    /// Classifies the error in the same way as its gRPC status code would be.
     init(_ error: ServerError) {
         let unavailable: [ServerError] = [
             .stopped, .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost,

@@ -21,7 +21,7 @@ struct JoiningPlan: Sendable {
     static func draw(_ random: inout RandomSource, for plan: SimulationPlan) -> JoiningPlan? {
         switch plan.mutation {
         case .reportsNoTraffic?: return JoiningPlan(purpose: .mistake)
-        case .countsSurveyAsSilence?: return JoiningPlan(purpose: .replacement, takesAddress: true)
+        case .countsSurveyAsDowntime?: return JoiningPlan(purpose: .replacement, takesAddress: true)
         case .joinsAsVoter?: return JoiningPlan(purpose: .replacement)
         case .promotesNothing?: return JoiningPlan(purpose: .addition)
         case nil where plan.releases.kind != .mixed && random.oneIn(5):
@@ -32,14 +32,14 @@ struct JoiningPlan: Sendable {
         }
     }
 
-    /// Leaves changes of the membership to the newcomer, and time for its checks.
+    /// Lets only the newcomer change the membership, and makes the run long enough for its checks.
     func shape(_ plan: inout SimulationPlan) {
         if purpose != .addition { plan.memberCount = max(plan.memberCount, 3) }
         if plan.mutation != nil {
             plan.crashes = false
             plan.partitions = false
             plan.transfersLeadership = false
-            plan.kv.silence()
+            plan.kv.disableClients()
         }
         plan.changesMembership = false
         plan.safetyMilliseconds += 12_000

@@ -1,4 +1,4 @@
-//  An operator who starts a further machine with `--join`, and the faults that it meets meanwhile.
+//  An operator starts another machine with `--join`, while faults occur.
 
 import EtcdAdmission
 import EtcdMembership
@@ -24,8 +24,8 @@ final class SimulatedNewcomer {
         cluster.after(UInt64(milliseconds) * 1_000_000) { [self] in try begin() }
     }
 
-    /// Whether the newcomer is a voter, and neither the lost member nor the entry of an earlier
-    /// start remains.
+    /// Whether the newcomer is a voter, and the cluster lists neither the lost member nor a member
+    /// from an earlier join attempt.
     var isComplete: Bool {
         guard let members = machine?.process?.replica.members else { return false }
         return members.local != nil
@@ -45,7 +45,7 @@ final class SimulatedNewcomer {
     }
 
     private func name(one others: [SimulatedMember], for machine: SimulatedMember) {
-        // The planted bugs concern the evidence that a leader gives of a follower.
+        // The planted bugs concern what a leader reports about a follower.
         let isProvoked = cluster.plan.mutation != nil
         let choices = others.filter {
             !isProvoked || $0.process?.replica.status.raftState != .leader
@@ -94,7 +94,8 @@ final class SimulatedNewcomer {
         }
     }
 
-    /// The member that `--replace` names stays hidden until the faults end.
+    /// Restores the links of a machine. The member that `--replace` names stays unreachable until
+    /// the faults end.
     private func repairLinks(of machine: SimulatedMember) {
         machine.blocked = []
         machine.hidden = machine.hidden.filter { $0 == named?.number }

@@ -3,18 +3,18 @@
 import EtcdAdmission
 import RuntimeCore
 
-/// What people do to the machines of a cluster.
+/// A mistake that an operator makes on the machines of a cluster.
 enum Mistake: CaseIterable, Sendable {
     case bootsWithoutVolume, empties, copiesDirectory, putsOlderCopyBack
     case restoresOneBackup, restoresDifferentBackups, copiesDatabaseIn
     case leavesForceSet, keepsOutdatedList, renames, changesAddress
-    /// No mistake, but the reason for many: a file breaks.
-    case breaksDatabase, breaksLog
+    /// A file is corrupted. That is not a mistake, but it leads to many.
+    case corruptsDatabase, corruptsWAL
 
-    /// Whether it destroys nothing, so that the cluster must recover when it is taken back.
+    /// Whether the mistake destroys nothing, so that the cluster must recover once it is undone.
     var isHarmless: Bool { [.bootsWithoutVolume, .keepsOutdatedList, .renames].contains(self) }
 
-    /// Whether it can start a second cluster beside the first.
+    /// Whether the mistake can start a second cluster beside the first.
     var canMakeCluster: Bool {
         [
             .bootsWithoutVolume, .empties, .restoresOneBackup, .restoresDifferentBackups,
@@ -27,23 +27,24 @@ struct OperatorPlan: Sendable {
     var voters = 3
     var hasLearner = false
     var hasUsers = false
-    /// All members but the first run etcd. The mistakes then happen on the first, because etcd has
-    /// no defence against those that concern a majority.
+    /// Whether all members but the first run etcd. The mistakes then happen only on the first
+    /// member, because etcd has no defence against mistakes on a quorum.
     var hasEtcd = false
-    /// The setting of the voters, from their first start on; `existing` only after it.
+    /// The `--initial-cluster-state` of the voters. The value `existing` is set only after the
+    /// bootstrap.
     var clusterState = AdmissionSettings.ClusterState.new
-    /// Whether the mistakes begin while the cluster forms.
+    /// Whether the mistakes begin during the bootstrap.
     var isEarly = false
     /// Whether machines crash, pause and are cut off meanwhile.
     var hasFaults = false
     var mistakes: [Mistake] = []
-    /// Whether each mistake happens on all machines at once, and is taken back slowly.
+    /// Whether each mistake happens on all machines at once, and is undone slowly.
     var isOutage = false
     /// Whether members keep so few entries that one which was down needs a snapshot.
     var needsSnapshots = false
 
-    /// All machines boot without their volumes, and serve as an empty cluster with the same ids.
-    /// Few drawn plans get that far.
+    /// A plan in which all machines boot without their volumes, and serve as an empty cluster with
+    /// the same IDs. Random plans rarely reach that state.
     static var outage: OperatorPlan {
         var plan = OperatorPlan()
         plan.mistakes = [.bootsWithoutVolume]

@@ -1,4 +1,5 @@
-//  The simulated operator follows start.md: the step of the first row that any member names.
+//  The simulated operator follows the advice of start.md for the first situation in its table that
+//  any member reports.
 //
 //  Each step first says which writes it may lose, by narrowing `required`.
 
@@ -16,7 +17,7 @@ import TestSupport
 
 extension OperatorSimulation {
     func followAdvice() throws {
-        for number in custody.copiedDatabases.keys.sorted()
+        for number in operatorChecks.copiedDatabases.keys.sorted()
         where cluster.members[number].lastReason.contains("bad membership change") {
             throw DocumentedLimit(description: "m\(number) has the database of another cluster")
         }
@@ -36,13 +37,13 @@ extension OperatorSimulation {
             cluster.time.now, member.number, "the operator follows \(situation.rawValue): \(states)"
         )
         followed.append(situation)
-        // As `diagnose` shows it. The log repeats a reason only each minute.
+        // Use the reason that `diagnose` shows, because the log repeats it only once a minute.
         let present = member.start?.local.wait?.reason ?? ""
         let reason = present.isEmpty ? member.lastReason : present
         switch situation {
         case .locked: member.isDirectoryInUse = false
         case .noLogin:
-            for machine in cluster.members { machine.hasLogin = true }
+            for machine in cluster.members { machine.hasCredentials = true }
         case .wrongSettings where reason.contains("--max-learners"):
             for machine in cluster.members {
                 stop(machine)
@@ -54,7 +55,8 @@ extension OperatorSimulation {
         case .wrongSettings
         where reason.contains("cannot connect to the peer URLs") || reason.contains("has moved"):
             if leaders.count > 1 { return try chooseAmongClusters() }
-            // Of the machines that have copies of one member, the running one is that member.
+            // If several machines have copies of one member's data, the running one counts as the
+            // member.
             let originals = cluster.members.filter { machine in
                 machine.isRunning || !cluster.running.contains { $0.id == machine.id }
             }
@@ -75,7 +77,7 @@ extension OperatorSimulation {
             try restartWithAuto([member])
         case .removed: try takeDataOfPeers(on: [member])
         case .otherData:
-            hasForked = hasForked || custody.hasForked
+            hasForked = hasForked || operatorChecks.hasForked
             let serves = leader(of: cluster.members.filter { $0 !== member }) != nil
             if serves, random.oneIn(2) || member === learner {
                 return try takeDataOfPeers(on: [member])
@@ -101,7 +103,8 @@ extension OperatorSimulation {
         return ids.compactMap(known.members.member).compactMap { cluster.machine(at: $0.peerURLs) }
     }
 
-    /// No member names a step that helps. That is right only if an operator has made two clusters.
+    /// Handles the case that no member gives advice that helps. That is acceptable only if the
+    /// operator has created two clusters.
     private func chooseAmongClusters() throws {
         guard leaders.count > 1, plan.mistakes.contains(where: \.canMakeCluster) else {
             throw Violation(description: "no member names a step: \(states)")
@@ -112,11 +115,11 @@ extension OperatorSimulation {
     }
 
     private func keep(only machines: [SimulatedMember]) {
-        required.formIntersection(custody.keys(of: machines))
+        required.formIntersection(operatorChecks.keys(of: machines))
     }
 
-    /// Gives machines the settings with which a member without data finds its way: `auto`, and the
-    /// present list of members.
+    /// Restarts machines with the settings that let a member without data join: `auto`, and the
+    /// current list of members.
     private func restartWithAuto(_ machines: [SimulatedMember], listsLearner: Bool = false) throws {
         for member in machines {
             stop(member)
@@ -134,7 +137,8 @@ extension OperatorSimulation {
         member.start?.local.opened?.summary.cluster.member(member.id)?.name ?? ""
     }
 
-    /// `etcdctl member update`. Returns false if there is no leader, or nothing to update.
+    /// Simulates `etcdctl member update`. Returns false if there is no leader, or nothing to
+    /// update.
     private func updateAddress(of member: SimulatedMember) throws -> Bool {
         guard member.hasWAL, let leader = leader(of: cluster.members)?.process,
             let listed = leader.replica.members.member(member.id),
@@ -146,13 +150,13 @@ extension OperatorSimulation {
         return true
     }
 
-    /// `recover --from peers`.
+    /// Simulates `recover --from peers`.
     private func takeDataOfPeers(on machines: [SimulatedMember]) throws {
         keep(only: cluster.members.filter { member in !machines.contains { $0 === member } })
         for member in machines {
             stop(member)
             member.release = .newest
-            custody.permitted.insert(member.number)
+            operatorChecks.permitted.insert(member.number)
             let files = RepairFiles(SimulatedMember.directory, in: member.disk)
             if (try? files.giveUp(at: 0)) == nil {
                 guard member.hasWAL else {
@@ -165,7 +169,7 @@ extension OperatorSimulation {
         try start(machines)
     }
 
-    /// Whether `recover` accepts the directory.
+    /// Whether `recover` accepts the data directory.
     private func canContinue(_ member: SimulatedMember) -> Bool { logEnd(of: member) != nil }
 
     private func logEnd(of member: SimulatedMember) -> (Term, LogIndex)? {
@@ -186,19 +190,19 @@ extension OperatorSimulation {
         return (log.entries.last?.term ?? start.term, log.entries.last?.index ?? start.index)
     }
 
-    /// `recover` on one machine, by default that with the newest log; the others then join with
-    /// empty directories. If no directory can be recovered, all restore the fullest intact
-    /// database or backup.
+    /// Simulates `recover` on one machine, by default the one with the newest WAL. The other
+    /// machines then join with empty data directories. If no data directory can be recovered, all
+    /// machines restore the most complete intact database or backup.
     private func continueCluster(from chosen: SimulatedMember?) throws {
         cluster.members.forEach(stop)
-        cluster.members.forEach(custody.noteStop)
+        cluster.members.forEach(operatorChecks.noteStop)
         let candidates = cluster.members.compactMap { member in
             logEnd(of: member).map { (member, $0) }
         }
         guard let survivor = chosen ?? candidates.max(by: { $0.1 < $1.1 })?.0 else {
             let images =
                 backups + cluster.members.compactMap { $0.disk[SimulatedMember.directory.database] }
-            let best = images.map { (image: $0, keys: Custody.keys(inDatabase: $0)) }
+            let best = images.map { (image: $0, keys: OperatorChecks.keys(inDatabase: $0)) }
                 .max { $0.keys.count < $1.keys.count }
             required.formIntersection(best?.keys ?? [])
             for member in cluster.members {

@@ -1,4 +1,4 @@
-//  What the simulated operator does wrong, and how that is taken back.
+//  The mistakes of the simulated operator, and how they are undone.
 
 import EtcdAdmission
 import EtcdBackend
@@ -10,7 +10,7 @@ import RuntimeCore
 import TestSupport
 
 extension OperatorSimulation {
-    /// Makes a backup, and copies the directories of the members that serve.
+    /// Makes a backup, and copies the data directories of the members that serve.
     func keepCopies() {
         let serving = cluster.members.filter(\.isServing)
         let source = serving.randomElement(using: &random)?.process
@@ -32,11 +32,11 @@ extension OperatorSimulation {
         for member in machines {
             cluster.trace.add(cluster.time.now, member.number, "the operator: \(mistake)")
             stop(member)
-            custody.noteStop(of: member)
+            operatorChecks.noteStop(of: member)
             let chosen =
                 mistake == .restoresOneBackup ? backup : backups.randomElement(using: &random)
             try make(mistake, on: member, backup: chosen, token: token)
-            custody.noteDisks()
+            operatorChecks.noteDisks()
             if inTurn { try start([member]) }
         }
         if !inTurn { try start(machines) }
@@ -61,7 +61,9 @@ extension OperatorSimulation {
         case .copiesDirectory:
             guard let source = others.randomElement(using: &random) else { return }
             disk.restore(from: source.disk)
-            if custody.permitted.contains(source.number) { custody.permitted.insert(number) }
+            if operatorChecks.permitted.contains(source.number) {
+                operatorChecks.permitted.insert(number)
+            }
             copies.insert(number)
             count(.copiedDirectory)
         case .putsOlderCopyBack:
@@ -75,7 +77,7 @@ extension OperatorSimulation {
         case .copiesDatabaseIn:
             guard let backup else { return }
             try put(backup, on: member)
-            custody.copiedDatabases[number] = Custody.keys(inDatabase: backup)
+            operatorChecks.copiedDatabases[number] = OperatorChecks.keys(inDatabase: backup)
             count(.copiedDatabase)
         case .leavesForceSet:
             guard member !== learner else { return }
@@ -93,14 +95,14 @@ extension OperatorSimulation {
         case .changesAddress:
             change(member) { $0.newcomer.peerURLs[0] += "0" }
             count(.move)
-        case .breaksDatabase: breakFiles(of: member) { $0 == directory.database }
-        case .breaksLog: breakFiles(of: member) { $0.hasSuffix(".wal") }
+        case .corruptsDatabase: corruptFiles(of: member) { $0 == directory.database }
+        case .corruptsWAL: corruptFiles(of: member) { $0.hasSuffix(".wal") }
         }
     }
 
     private func count(_ occurrence: Occurrence) { cluster.occurrences[occurrence] += 1 }
 
-    /// Changes the settings of a machine, and its own entry in its list of members with them.
+    /// Changes the settings of a machine, and updates its own entry in its `--initial-cluster`.
     private func change(_ member: SimulatedMember, _ body: (inout AdmissionSettings) -> Void) {
         if rightSettings[member.number] == nil { rightSettings[member.number] = member.settings }
         let name = member.name
@@ -113,8 +115,8 @@ extension OperatorSimulation {
             entries.filter { seen.insert($0.0).inserted }, token: SimulatedCluster.token)
     }
 
-    /// Changes a letter in each written key, so that no start can miss the damage.
-    private func breakFiles(of member: SimulatedMember, where isChosen: (String) -> Bool) {
+    /// Changes a letter in each written key, so that no startup can miss the corruption.
+    private func corruptFiles(of member: SimulatedMember, where isChosen: (String) -> Bool) {
         let (disk, directory) = (member.disk, SimulatedMember.directory)
         for folder in [directory.wal, directory.snapshots] {
             for path in ((try? disk.list(folder)) ?? []).sorted().map({ "\(folder)/\($0)" })
@@ -123,7 +125,7 @@ extension OperatorSimulation {
                 disk[path] = Array(bytes.replacing("write-".utf8, with: "wrote-".utf8))
             }
         }
-        custody.permitted.insert(member.number)
+        operatorChecks.permitted.insert(member.number)
         count(.brokenFile)
     }
 
@@ -132,7 +134,7 @@ extension OperatorSimulation {
         member.disk[SimulatedMember.directory.database] = database
     }
 
-    /// `snapshot restore`, for a cluster of all voters.
+    /// Simulates `snapshot restore`, for a cluster of all voters.
     func restore(_ backup: [UInt8], on member: SimulatedMember, token: String) throws {
         member.disk.restore(from: SimulatedDisk())
         try put(backup, on: member)
@@ -143,9 +145,9 @@ extension OperatorSimulation {
             revisionBump: 0, segmentBytes: cluster.plan.segmentBytes)
     }
 
-    /// Mounts the volumes and corrects the settings, on one machine after the other. An address
-    /// stays, because the cluster may have it by now.
-    func takeMistakesBack() throws {
+    /// Mounts the volumes and corrects the settings, one machine at a time. A changed address
+    /// stays, because the membership may contain it by now.
+    func undoMistakes() throws {
         for member in cluster.members.shuffled(using: &random) {
             member.settings.forcesNewCluster = false
             let (volume, settings) = (volumes[member.number], rightSettings[member.number])
@@ -158,10 +160,12 @@ extension OperatorSimulation {
                 continue
             }
             stop(member)
-            custody.noteStop(of: member)
+            operatorChecks.noteStop(of: member)
             if let volume {
-                let real = custody.keys(on: volume, onlyCommitted: false)
-                if !custody.keys(of: [member]).isDisjoint(with: real) { outdatedVolumes += 1 }
+                let real = operatorChecks.keys(on: volume, onlyCommitted: false)
+                if !operatorChecks.keys(of: [member]).isDisjoint(with: real) {
+                    outdatedVolumes += 1
+                }
                 member.disk.restore(from: volume)
             }
             if var settings, settings.newcomer.peerURLs == [member.peerURL] {

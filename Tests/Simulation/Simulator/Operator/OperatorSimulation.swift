@@ -1,5 +1,5 @@
-//  A run in which an operator makes mistakes, takes back those that can be taken back, and then
-//  does what the members tell.
+//  A run in which an operator makes mistakes, undoes them where possible, and then follows the
+//  advice of the members.
 
 import EtcdAdmission
 import EtcdDataDirectory
@@ -14,31 +14,31 @@ import TestSupport
 
 package final class OperatorSimulation {
     static let second: UInt64 = 1_000_000_000
-    /// Enough for several replacements in turn.
+    /// The time limit of a wait. It is long enough to replace several members in turn.
     private static let patience = 60 * second
     /// Each of six machines may need several steps.
     private static let stepsMax = 24
 
     let plan: OperatorPlan
     let cluster: SimulatedCluster
-    let custody: Custody
+    let operatorChecks: OperatorChecks
     var random: RandomSource
     /// Images of databases, oldest first.
     var backups: [[UInt8]] = []
-    /// By machine, a copy of its directory from an earlier time.
+    /// For each machine, a copy of its data directory from an earlier time.
     var olderCopies: [Int: SimulatedDisk] = [:]
-    /// The machines that have got the directory of another one.
+    /// The machines that have a copy of another machine's data directory.
     var copies: Set<Int> = []
     /// The machines that have received the keys of the real cluster while their volume was missing.
     var outdatedVolumes = 0
-    /// Whether the operator has had to choose between two continuations of one history.
+    /// Whether the operator has had to choose between two branches of one lineage.
     var hasForked = false
-    /// By machine, the volume that it has booted without.
+    /// For each machine, the volume that was missing at boot.
     var volumes: [Int: SimulatedDisk] = [:]
-    /// By machine, the settings from before a mistake.
+    /// For each machine, the settings from before a mistake.
     var rightSettings: [Int: AdmissionSettings] = [:]
     /// The writes that the cluster must have in the end.
-    var required: Custody.Keys = []
+    var required: OperatorChecks.Keys = []
     /// The machine that is to be a learner in the end.
     var learner: SimulatedMember?
     /// The rows of start.md that the operator has followed.
@@ -56,13 +56,13 @@ package final class OperatorSimulation {
         cluster = try SimulatedCluster(
             plan: plan.machines(&random, mutation: mutation), random: random.split(),
             isVerbose: isVerbose)
-        custody = Custody(cluster: cluster)
-        cluster.custody = custody
+        operatorChecks = OperatorChecks(cluster: cluster)
+        cluster.operatorChecks = operatorChecks
         cluster.trace.add(cluster.time.now, nil, plan.summary)
         for member in cluster.members {
             if plan.clusterState == .auto { member.settings.clusterState = .auto }
             if plan.hasEtcd, member.number > 0 { member.release = Release(.etcd, minor: 7) }
-            member.hasLogin = !plan.hasUsers || random.oneIn(2)
+            member.hasCredentials = !plan.hasUsers || random.oneIn(2)
         }
         write()
     }
@@ -88,13 +88,14 @@ package final class OperatorSimulation {
         let cluster = simulation?.cluster
         return SimulationOutcome(
             seed: seed, violation: violation, limit: limit, digest: cluster?.trace.digest ?? 0,
-            answered: simulation?.custody.acknowledged.count ?? 0, steps: cluster?.steps ?? 0,
+            answered: simulation?.operatorChecks.acknowledged.count ?? 0,
+            steps: cluster?.steps ?? 0,
             occurrences: cluster?.occurrences ?? OccurrenceCounts(), tail: cluster?.trace.tail ?? []
         )
     }
 
     private func run() throws {
-        if !plan.isEarly { try form() }
+        if !plan.isEarly { try bootstrap() }
         if plan.hasFaults { strike() }
         for mistake in plan.mistakes {
             try pass(plan.isEarly ? random.below(1_500) : 100 + random.below(4_000))
@@ -112,25 +113,27 @@ package final class OperatorSimulation {
             if random.oneIn(2) { keepCopies() }
         }
         try cluster.heal()
-        try takeMistakesBack()
+        try undoMistakes()
         try recover()
-        // A volume that returns is an older copy if its member has caught up without it.
+        // A volume that is mounted again is outdated if its member has caught up without it.
         var excused: [Situation] = [.noLogin, .removed]
         if plan.clusterState != .auto { excused.append(.behind) }
         if 2 * outdatedVolumes >= plan.voters { excused += [.lostQuorum, .noMajority] }
         if plan.mistakes.allSatisfy(\.isHarmless), !plan.isEarly,
             let step = followed.first(where: { !excused.contains($0) })
         {
-            let text = "the mistakes are taken back, but \(step) needs an operator"
-            if hasForked, !custody.forgotten.isEmpty { throw DocumentedLimit(description: text) }
+            let text = "the mistakes are undone, but \(step) needs an operator"
+            if hasForked, !operatorChecks.forgotten.isEmpty {
+                throw DocumentedLimit(description: text)
+            }
             throw Violation(description: text)
         }
     }
 
     /// Waits until the cluster serves and has some writes, and adds the learner.
-    func form() throws {
+    func bootstrap() throws {
         guard try wait(times: 10, for: { cluster.members.allSatisfy(\.isServing) }) else {
-            throw Violation(description: "no cluster forms: \(states)")
+            throw Violation(description: "the bootstrap does not complete: \(states)")
         }
         if plan.clusterState == .existing {
             for member in cluster.members { member.settings.clusterState = .existing }
@@ -168,13 +171,13 @@ package final class OperatorSimulation {
 
     // MARK: the end
 
-    /// Follows the steps that the members name until the cluster is whole, and checks what it has.
+    /// Follows the advice of the members until the cluster has recovered, and checks its keys.
     ///
-    /// - Parameter atOnce: whether the first step is taken without waiting for the cluster itself.
+    /// - Parameter atOnce: whether the operator acts without waiting for an automatic recovery.
     func recover(atOnce: Bool = false) throws {
         isWriting = false
-        required = custody.keys(of: cluster.members, onlyCommitted: true).intersection(
-            custody.acknowledged)
+        required = operatorChecks.keys(of: cluster.members, onlyCommitted: true).intersection(
+            operatorChecks.acknowledged)
         if atOnce { try followAdvice() }
         while try !wait(for: { isWhole }) {
             guard followed.count < Self.stepsMax else {
@@ -187,21 +190,22 @@ package final class OperatorSimulation {
         if followed.isEmpty { cluster.occurrences[.recoveryByItself] += 1 }
         for member in cluster.members {
             guard let process = member.process else { continue }
-            let lost = required.subtracting(custody.keys(of: process))
+            let lost = required.subtracting(operatorChecks.keys(of: process))
             if let first = lost.min() {
                 let text =
                     "m\(member.number) lacks \(first.text), which none of the steps "
                     + "\(followed.map(\.rawValue)) has said it would lose"
-                // The database of another cluster makes a member skip entries of its own log.
-                if !custody.copiedDatabases.isEmpty, cluster.occurrences[.restoredBackup] > 0 {
+                // The database of another cluster makes a member skip entries of its own Raft log.
+                if !operatorChecks.copiedDatabases.isEmpty, cluster.occurrences[.restoredBackup] > 0
+                {
                     throw DocumentedLimit(description: text)
                 }
-                throw custody.loss(of: lost, text)
+                throw operatorChecks.loss(of: lost, text)
             }
         }
         isWriting = true
-        required = custody.acknowledged
-        guard try wait(for: { custody.acknowledged != required }) else {
+        required = operatorChecks.acknowledged
+        guard try wait(for: { operatorChecks.acknowledged != required }) else {
             throw Violation(description: "the cluster takes no write: \(states)")
         }
     }
@@ -247,7 +251,7 @@ package final class OperatorSimulation {
         cluster.time.advance(to: max(end, cluster.time.now))
     }
 
-    /// Returns false if the condition does not come about in time.
+    /// Runs the cluster until the condition is true. Returns false after a timeout.
     func wait(times: UInt64 = 1, for condition: () -> Bool) throws -> Bool {
         let end = cluster.time.now + times * Self.patience
         while !condition() {
@@ -262,15 +266,15 @@ package final class OperatorSimulation {
         let calls = calls ?? SimulatedCalls(portNumber: 800, cluster: cluster)
         cluster.after(UInt64(20 + random.below(250)) * 1_000_000) { [unowned self] in
             write(through: calls)
-            try custody.checkLineages()
+            try operatorChecks.checkLineages()
             let serving = cluster.members.filter { $0.isServing && $0 !== learner }
             guard isWriting, let member = serving.randomElement(using: &random) else { return }
             writes += 1
             let request = PutRequest(key: Bytes("write-\(writes)"), value: Bytes("value"))
             calls.send(to: member, { $0.kv.put(request, context: CallContext(), address: $1) }) {
-                [custody] result in
+                [operatorChecks] result in
                 if case .success(.v3(.success)) = result {
-                    custody.acknowledged.insert(request.key)
+                    operatorChecks.acknowledged.insert(request.key)
                 }
             }
         }
@@ -297,6 +301,6 @@ package final class OperatorSimulation {
 }
 
 extension SimulatedMember {
-    /// The row of start.md that this machine names in its log.
+    /// The situation that this machine reports in its log.
     var situation: Situation? { start?.local.situation ?? refusal?.situation }
 }

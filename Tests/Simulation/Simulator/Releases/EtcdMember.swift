@@ -1,5 +1,5 @@
-//  What members of etcd do with the v2 keys (Protocol/etcd-3.7.md 0 and 3.2). Production code runs
-//  in them; its inputs and outputs are changed here to those of etcd.
+//  Simulates how etcd members handle v2 keys (Protocol/etcd-3.7.md 0 and 3.2). They run our
+//  production code, whose inputs and outputs are changed here to match etcd.
 
 import EtcdMembership
 import EtcdProto
@@ -10,7 +10,7 @@ import Raft
 import RuntimeCore
 
 extension Release {
-    // MARK: log entries
+    // MARK: Raft log entries
 
     /// Returns the entry as etcd applies it.
     ///
@@ -99,7 +99,7 @@ extension Release {
         return Snapshot(metadata: snapshot.metadata, data: Bytes(written.save()))
     }
 
-    /// Checks the data of a snapshot that was received or found at the start.
+    /// Checks the data of a snapshot that was received or found at startup.
     ///
     /// - Throws: if the program would stop.
     func check(_ snapshot: Snapshot) throws {

@@ -1,4 +1,4 @@
-//  The boundary at which production code in a member of etcd receives and returns what etcd would.
+//  Translates the inputs and outputs of the production code in a simulated etcd member.
 
 import EtcdBackend
 import EtcdDataDirectory
@@ -9,7 +9,7 @@ import RuntimeCore
 import TestSupport
 
 extension SimulatedCluster {
-    /// The proposals that the consensus role of `member` receives.
+    /// Translates the proposals that the consensus role of `member` receives.
     func translate(_ inputs: inout [ConsensusInput], of member: SimulatedMember) {
         guard member.release.program == .etcd else { return sabotage(&inputs) }
         inputs = inputs.compactMap { input in
@@ -18,7 +18,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// The entries and snapshots that the apply role of `member` receives.
+    /// Translates the entries and snapshots that the apply role of `member` receives.
     ///
     /// - Returns: the v2 keys in the database of a received snapshot, which the member keeps.
     /// - Throws: if the program would stop.
@@ -35,7 +35,7 @@ extension SimulatedCluster {
                 try member.release.check(snapshot)
                 let path = DatabaseRecords.receivedPath(
                     snapshot.metadata.index, in: SimulatedMember.directory.snapshots)
-                // Without space for the change, production code finds the records.
+                // If the disk is too full to hide the records, the production code finds them.
                 received = (try? UnknownBucket.take(from: path, on: member.disk))?.rows ?? [:]
             default: break
             }
@@ -52,7 +52,7 @@ extension SimulatedCluster {
         trace.add(time.now, member, "v2 keys are \(text) after \(process.v3State.appliedIndex)")
     }
 
-    /// Stops the program of a member, and starts another one in its directory.
+    /// Stops the program of a member, and starts another one in its data directory.
     func replace(_ member: SimulatedMember, by release: Release, after nanoseconds: UInt64) throws {
         trace.add(time.now, member.number, "\(member.release) is replaced by \(release)")
         if let process = member.process {
@@ -81,12 +81,12 @@ extension Release {
 extension SimulatedMember {
     /// Hides the v2 keys in the database from the production code of an etcd member.
     ///
-    /// - Parameter snapshot: the newest snapshot of the log.
+    /// - Parameter snapshot: the newest snapshot of the WAL.
     /// - Returns: the records for `keepUnknownBucket`.
     func hideV2Keys(_ snapshot: LogIndex) throws(BootstrapError) -> [Bytes: Bytes]? {
         guard release.program == .etcd else { return nil }
         guard disk.capacity == Int.max else {
-            // The start could fail between the two steps.
+            // The startup could fail between the two steps.
             throw BootstrapError(description: "No space left for the program")
         }
         let received = DatabaseRecords.receivedPath(

@@ -1,4 +1,4 @@
-//  The program and release that a simulated member runs. Members of etcd are the production roles,
+//  The program and release that a simulated member runs. Etcd members are the production roles,
 //  changed at their boundary to what etcd does with v2 keys (Protocol/etcd-3.7.md 0 and 3.2).
 
 import EtcdReplica
@@ -23,7 +23,7 @@ package struct Release: Sendable, Hashable, CustomStringConvertible {
 
     static let newest = Release(.etcdSwift, minor: 7)
 
-    /// etcd has no v2 keys from 3.6 on, and stops at a v2 request in its log.
+    /// etcd has no v2 keys from 3.6 on, and stops at a v2 request in its Raft log.
     var storesV2Keys: Bool { program == .etcdSwift || version < .etcd36 }
 
     package var description: String { "\(program) \(version)" }

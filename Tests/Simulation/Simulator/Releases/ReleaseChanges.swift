@@ -1,5 +1,5 @@
-//  The work of an operator who replaces members by other releases, adds and removes them, and
-//  lowers the cluster version.
+//  A simulated operator who changes the releases of members, adds and removes members, and
+//  downgrades the cluster.
 
 import EtcdMembership
 import EtcdProto

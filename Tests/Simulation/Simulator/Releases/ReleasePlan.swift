@@ -13,15 +13,15 @@ package struct ReleasePlan: Sendable {
     }
 
     package var kind: Kind
-    /// The minor version of the founding members.
+    /// The minor version of the initial members.
     package var firstMinor = 7
-    /// Some founding members run etcd 3.5.
-    package var foundsWithEtcd = false
-    /// The cluster version is lowered.
+    /// Whether some initial members run etcd 3.5.
+    package var bootstrapsWithEtcd = false
+    /// Whether the cluster is downgraded.
     package var lowers = false
-    /// The only changes are that one member becomes an etcd 3.6, and that the version is lowered.
+    /// Whether the only changes are a downgrade and the switch of one member to etcd 3.6.
     package var lowersBesideEtcd36 = false
-    /// The time between two changes is up to this.
+    /// The longest time between two changes.
     package var pauseMilliseconds = 2_000
 
     static func draw(_ random: inout RandomSource) -> ReleasePlan {
@@ -35,17 +35,17 @@ package struct ReleasePlan: Sendable {
     static func drawMixed(_ random: inout RandomSource) -> ReleasePlan {
         let minor = 5 + random.below(3)
         return ReleasePlan(
-            kind: .mixed, firstMinor: minor, foundsWithEtcd: minor == 5 && random.oneIn(2),
+            kind: .mixed, firstMinor: minor, bootstrapsWithEtcd: minor == 5 && random.oneIn(2),
             lowers: random.oneIn(3), pauseMilliseconds: [500, 2_000, 5_000][random.below(3)])
     }
 
-    /// The release of the founding member with this number.
-    func founder(_ number: Int) -> Release {
+    /// Returns the release of the initial member with this number.
+    func initialRelease(_ number: Int) -> Release {
         switch kind {
         case .undecided, .uniform: .newest
         case .mixed:
             Release(
-                foundsWithEtcd && number % 2 == 1 ? .etcd : .etcdSwift, minor: firstMinor)
+                bootstrapsWithEtcd && number % 2 == 1 ? .etcd : .etcdSwift, minor: firstMinor)
         }
     }
 
@@ -54,7 +54,7 @@ package struct ReleasePlan: Sendable {
         case .undecided: ""
         case .uniform: " releases=uniform"
         case .mixed:
-            " releases=3.\(firstMinor)\(foundsWithEtcd ? "/etcd" : "") lowers=\(lowers) "
+            " releases=3.\(firstMinor)\(bootstrapsWithEtcd ? "/etcd" : "") lowers=\(lowers) "
                 + "pause=\(pauseMilliseconds)ms"
         }
     }

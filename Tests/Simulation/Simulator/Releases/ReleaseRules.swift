@@ -10,8 +10,8 @@ extension SimulatedCluster {
     /// A proposal that waits for a leader this long is dropped, and one in flight has arrived.
     private static let proposalNanoseconds: UInt64 = 8_000_000_000
 
-    /// Whether an operator may start this release in the directory of `member`, or in an empty one
-    /// for a new member.
+    /// Whether an operator may start this release in the data directory of `member`, or in an empty
+    /// one for a new member.
     func permits(_ release: Release, for member: SimulatedMember?) -> Bool {
         guard let version = checkers.v2Log.clusterVersion, version >= .etcd35,
             release != member?.release
@@ -59,7 +59,7 @@ extension SimulatedCluster {
             checkers.v2Log.lastBare == 0 && !checkers.v2Log.hasHadOldVersion
                 || time.now >= lastOldForm + SimulatedCluster.proposalNanoseconds
         else { return false }
-        // No log that the member may read contains them.
+        // Such requests must not be in any Raft log that the member may read.
         let logs = member.map { [$0] } ?? others
         guard logs.allSatisfy({ $0.diskSnapshot >= checkers.v2Log.lastBare }) else { return false }
         guard let member, member.release.storesV2Keys else { return true }
@@ -71,10 +71,10 @@ extension SimulatedCluster {
         for member: SimulatedMember?, _ others: [SimulatedMember], _ version: SemanticVersion
     ) -> Bool {
         guard version == .etcd35, others.allSatisfy(\.release.storesV2Keys) else { return false }
-        // Any of them may send it the first snapshot.
+        // Any peer may send the first snapshot to the new member.
         guard others.allSatisfy({ !$0.isRunning || $0.hasV2Keys }) else { return false }
         guard let member else { return true }
-        // All keys must be in a form that it reads.
+        // All keys must be in a format that etcd 3.5 reads.
         let log = checkers.v2Log
         return member.hasV2Keys && member.diskSnapshot >= max(log.versionIndex, log.lastCarrier)
     }

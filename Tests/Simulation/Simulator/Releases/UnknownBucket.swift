@@ -1,5 +1,5 @@
-//  The bucket of the v2 keys in the database of an etcd member, which does not know it: its records
-//  stay as they are, also those of a received database, and have no effect.
+//  The bucket of the v2 keys in the database of an etcd member. etcd does not know this bucket, so
+//  its records stay unchanged and have no effect, also in a received database.
 
 import EtcdBackend
 import EtcdStateMachine
@@ -47,7 +47,7 @@ final class UnknownBucket {
         }
     }
 
-    /// Removes the records from a database file, so that production code does not find them.
+    /// Deletes the records from a database file, so that production code does not find them.
     ///
     /// - Returns: `nil` if there is no file.
     static func take(from path: String, on disk: SimulatedDisk) throws -> Content? {

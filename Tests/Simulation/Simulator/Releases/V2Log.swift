@@ -1,4 +1,4 @@
-//  The places of v2 requests in the log, and the v2 keys that it determines.
+//  Tracks where the Raft log has v2 requests, and which v2 keys result from them.
 
 import EtcdProto
 import EtcdStateMachine
@@ -8,7 +8,7 @@ import RuntimeCore
 
 /// Receives every committed entry, in order, when the first member applies it.
 struct V2Log {
-    /// The last v2 request that members of etcd from 3.6 on cannot read.
+    /// The last v2 request that etcd members from 3.6 on cannot read.
     private(set) var lastBare: LogIndex = 0
     /// The last entry with v2 keys that etcd 3.5 ignores.
     private(set) var lastCarrier: LogIndex = 0

@@ -1,5 +1,5 @@
-//  What surrounds the `VersionMonitor` of each member: reports of the transport, and an operator
-//  who cancels downgrades.
+//  The environment of each member's `VersionMonitor`: reports of the transport, and an operator who
+//  cancels downgrades.
 
 import EtcdMembership
 import EtcdReplica

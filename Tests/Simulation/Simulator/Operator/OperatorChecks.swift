@@ -1,5 +1,5 @@
-//  The guarantees that hold whatever an operator does: the program gives up no last copy of a
-//  write, and members that serve together have one history.
+//  The guarantees that hold whatever an operator does: the program never discards the last copy of
+//  a write, and members that serve together have the same lineage.
 
 import EtcdAdmission
 import EtcdBackend
@@ -14,38 +14,39 @@ import Raft
 import RuntimeCore
 import TestSupport
 
-/// Ends a run whose outcome start.md lists under "Limits". It is counted apart, and is no failure.
+/// Ends a run whose outcome start.md lists under "Limits". The run counts as neither passed nor
+/// failed.
 struct DocumentedLimit: Error {
     let description: String
 }
 
-/// Each write of such a run has a key of its own, and none is deleted, so a set of keys says which
-/// writes a machine has.
-final class Custody {
+/// Tracks which machines have each write. Every write of an operator run creates a new key, and no
+/// key is deleted, so a set of keys stands for a set of writes.
+final class OperatorChecks {
     typealias Keys = Set<Bytes>
 
     var acknowledged: Keys = []
-    /// The machines whose files have been broken, or given up with `recover`, and those that have
-    /// got a copy of such files.
+    /// The machines that may move files aside: their files were corrupted, abandoned with
+    /// `recover`, or copied from such a machine.
     var permitted: Set<Int> = []
-    /// By machine, the writes in a database file that it has got without its log.
+    /// For each machine, the writes in a database file that was copied to it without the WAL.
     var copiedDatabases: [Int: Keys] = [:]
-    /// The writes that a member has lost, if it has voted afterwards without having caught up, and
-    /// start.md lists that as a limit.
+    /// The writes that a member lost before it voted again without catching up, in the cases that
+    /// start.md lists as a limit.
     private(set) var forgotten: Keys = []
-    /// By member, the writes that it has had when an operator has stopped it.
+    /// For each member, the writes that it had when an operator stopped it.
     private var held: [MemberID: Keys] = [:]
     /// The machines that know that they have lost entries, and have not caught up.
     private var behind: Set<Int> = []
     private unowned let cluster: SimulatedCluster
-    /// By machine: the disk and the time at the last start.
+    /// For each machine: the disk and the time at the last start.
     private var starts: [Int: (disk: SimulatedDisk, time: UInt64)] = [:]
     /// The machines whose process has executed `--force-new-cluster`, until an operator or a
     /// supervisor starts them.
     private var forced: Set<Int> = []
-    private var founded: Set<MemberID> = []
-    private var formed: Set<UInt64> = []
-    /// The last time at which none of these initial members had a log.
+    private var usedIDs: Set<MemberID> = []
+    private var bootstrapped: Set<UInt64> = []
+    /// For each machine, the last time at which none of its initial members had a WAL.
     private var lastEmpty: [Int: UInt64] = [:]
 
     init(cluster: SimulatedCluster) { self.cluster = cluster }
@@ -58,9 +59,9 @@ final class Custody {
         Set(((try? reader.range(RangeRequest(key: [0], rangeEnd: [0])))?.kvs ?? []).map(\.key))
     }
 
-    /// Returns the writes in the files that are in their place and intact.
+    /// Returns the writes in the files that are intact and have not been moved aside.
     ///
-    /// - Parameter onlyCommitted: omits entries of the log that a leader may still replace.
+    /// - Parameter onlyCommitted: omits entries of the Raft log that a leader may still replace.
     func keys(on disk: SimulatedDisk, onlyCommitted: Bool) -> Keys {
         let (copy, directory) = (SimulatedDisk(copying: disk), SimulatedMember.directory)
         var keys = Self.databaseKeys(on: copy)
@@ -106,14 +107,14 @@ final class Custody {
 
     // MARK: the last copy
 
-    /// Call it before an operator changes the files of a machine.
+    /// Records the writes of a member. Call it before an operator changes the data directory.
     func noteStop(of member: SimulatedMember) {
         held[member.id, default: []].formUnion(keys(on: member.disk, onlyCommitted: false))
         behind.remove(member.number)
     }
 
-    /// Call it when the roles start. An older copy that no peer has noticed votes at once, but a
-    /// member that has once known better must not.
+    /// Checks whether a member may vote. Call it when the roles start. A member with outdated data
+    /// votes at once if no peer has noticed, but not after it has learned that it is behind.
     func checkVoting(of member: SimulatedMember, _ local: LocalMember) throws {
         if let abstention = local.abstention {
             if abstention == .lostEntries { behind.insert(member.number) }
@@ -138,16 +139,18 @@ final class Custody {
         held[member.id]?.subtracting(keys(on: member.disk, onlyCommitted: false)) ?? []
     }
 
-    /// Returns the error for lost writes. Raft cannot keep those that a voter has forgotten.
+    /// Returns the error for lost writes. It is a documented limit if a voter has lost them from
+    /// its disk, because Raft cannot preserve such writes.
     func loss(of keys: Keys, _ description: String) -> any Error {
         keys.isSubset(of: forgotten)
             ? DocumentedLimit(description: description) : Violation(description: description)
     }
 
-    /// Throws if a write that a machine had is now in its place on none.
+    /// Throws if no machine still has one of the acknowledged writes in `before`. Files that were
+    /// moved aside do not count.
     ///
-    /// - Parameter followsVoters: whether Raft has the last word: an elected leader of the same
-    ///   history has replaced the write, or only a learner has had it.
+    /// - Parameter followsVoters: whether the loss follows from Raft's rules: an elected leader of
+    ///   the same lineage has replaced the write, or only a learner had it.
     func check(
         _ before: Keys, after action: String, on member: SimulatedMember,
         followsVoters: Bool = false
@@ -159,8 +162,8 @@ final class Custody {
         }
         guard let first = lost.min() else { return }
         let text =
-            "\(action) on m\(member.number) takes the last copy of \(lost.count) "
-            + "acknowledged writes out of its place, such as \(first.text)"
+            "\(action) on m\(member.number) discards the last copy of \(lost.count) "
+            + "acknowledged writes, such as \(first.text)"
         throw followsVoters ? loss(of: lost, text) : Violation(description: text)
     }
 
@@ -182,8 +185,8 @@ final class Custody {
         try check(
             keys(on: before, onlyCommitted: true), after: "a repair", on: member,
             followsVoters: start.local.record.rejoin?.isLearner == true)
-        if !member.hasWAL, cluster.plan.hasUsers, !member.hasLogin {
-            throw Violation(description: "m\(member.number) moves its log aside, and cannot return")
+        if !member.hasWAL, cluster.plan.hasUsers, !member.hasCredentials {
+            throw Violation(description: "m\(member.number) moves its WAL aside, and cannot rejoin")
         }
     }
 
@@ -200,7 +203,7 @@ final class Custody {
 
     // MARK: new clusters
 
-    /// Call it before and after a disk may have got a log.
+    /// Updates `lastEmpty`. Call it before and after anything that may create a WAL.
     func noteDisks() {
         for member in cluster.members where member.settings.clusterState == .auto {
             let expected = member.settings.initialMembers.compactMap {
@@ -212,7 +215,7 @@ final class Custody {
 
     func noteOpened(_ mode: BootstrapMode, by member: SimulatedMember) {
         if mode == .restart(forcesNewCluster: true) { forced.insert(member.number) }
-        // These files are of another member, or of a cluster of their own.
+        // The data directory now belongs to another member, or to a new cluster.
         if mode != .restart(forcesNewCluster: false) { behind.remove(member.number) }
     }
 
@@ -226,20 +229,20 @@ final class Custody {
         guard case .newCluster(let own, let members) = mode,
             member.start?.local.settings.clusterState == .auto
         else { return }
-        if founded.contains(own.id) {
-            throw Violation(description: "m\(member.number) starts empty under an id that has run")
+        if usedIDs.contains(own.id) {
+            throw Violation(description: "m\(member.number) starts empty under an ID that has run")
         }
-        guard formed.insert(clusterID(of: members.map(\.id))).inserted else { return }
-        cluster.occurrences[.formationWithAuto] += 1
+        guard bootstrapped.insert(clusterID(of: members.map(\.id))).inserted else { return }
+        cluster.occurrences[.bootstrapWithAuto] += 1
         guard lastEmpty[member.number] ?? 0 >= starts[member.number]?.time ?? 0 else {
-            throw Violation(description: "m\(member.number) forms a cluster beside data")
+            throw Violation(description: "m\(member.number) bootstraps although a peer has data")
         }
     }
 
-    // MARK: one history
+    // MARK: one lineage
 
-    /// Whether two members that run have begun together, and have parted since. That takes a leader
-    /// which lacks committed entries.
+    /// Whether two running members come from the same bootstrap, but have diverged since. That
+    /// requires a leader that lacks committed entries.
     var hasForked: Bool {
         let replicas = cluster.members.compactMap(\.process?.replica)
         return replicas.contains { one in
@@ -250,10 +253,10 @@ final class Custody {
         }
     }
 
-    /// Throws if a member serves other keys than its leader had at the same revision. One
-    /// that has noticed it is about to stop serving.
+    /// Throws if a member serves other keys than its leader had at the same revision. Skips a
+    /// member that has detected the conflict, because it is about to stop serving.
     func checkLineages() throws {
-        founded.formUnion(cluster.members.filter(\.isRunning).map(\.id))
+        usedIDs.formUnion(cluster.members.filter(\.isRunning).map(\.id))
         for member in cluster.members where member.isServing {
             guard let own = member.process?.replica, own.status.raftState == .follower,
                 !own.status.conflictsWithLeader,

@@ -1,11 +1,11 @@
-//  The plan of a run in which synced data is damaged (`etcd-sim --damage`).
+//  The plan of a run in which fsynced data is corrupted (`etcd-sim --corruption`).
 
 import RuntimeCore
 
-struct DamagePlan: Sendable {
-    /// Whether damage is the only fault, apart from lost messages.
+struct CorruptionPlan: Sendable {
+    /// Whether corruption is the only fault, apart from lost messages.
     let isOnlyFault: Bool
-    /// The pause between two passes of the scrub. With a long one, reads meet the damage first.
+    /// The pause between two passes of the scrub. If it is long, reads hit the corruption first.
     let scrubMilliseconds: UInt64
     /// The size of a cluster that is too small to replace a member.
     private let smallCount: Int
@@ -16,7 +16,7 @@ struct DamagePlan: Sendable {
         smallCount = 1 + random.below(2)
     }
 
-    /// Leaves errors of disks and changes of the membership to the damage and its repairs.
+    /// Disables disk errors and membership changes, except those that corruption and repairs cause.
     func shape(_ plan: inout SimulationPlan) {
         plan.corruption = self
         if plan.memberCount == 1 { plan.memberCount = smallCount }
@@ -24,7 +24,7 @@ struct DamagePlan: Sendable {
         plan.changesMembership = false
         plan.diskFills = false
         plan.interruptions.diskErrors = false
-        // That check ends a start that cannot read its keys.
+        // The initial corruption check would stop a member that cannot read its keys.
         plan.hashChecks.checksAtStart = false
         plan.safetyMilliseconds += 15_000
         plan.kv.pauseMilliseconds = max(plan.kv.pauseMilliseconds, 200)
@@ -36,5 +36,7 @@ struct DamagePlan: Sendable {
         plan.interruptions = InterruptionPlan()
     }
 
-    var summary: String { " damage=\(isOnlyFault ? "only" : "also") scrub=\(scrubMilliseconds)ms" }
+    var summary: String {
+        " corruption=\(isOnlyFault ? "only" : "also") scrub=\(scrubMilliseconds)ms"
+    }
 }

@@ -1,4 +1,4 @@
-//  What the checks must know about the damage of one machine.
+//  What the checks must know about the corruption on one machine.
 
 import EtcdAdmission
 import EtcdDataDirectory
@@ -7,14 +7,15 @@ import EtcdRequests
 import Raft
 import RuntimeCore
 
-struct DamageHistory {
-    /// Without this, every finding is a false alarm.
+struct CorruptionState {
+    /// Whether the simulator has corrupted a file. If not, any report of corruption is a false
+    /// alarm.
     var wasCorrupted = false
     /// Whether the cluster is too small to repair what has happened.
     var mayNeedOperator = false
-    /// Whether the log lacked something at the last start that the member had promised.
+    /// Whether, at the last startup, the WAL lacked something that the member had acknowledged.
     var hasForgotten = false
-    /// Whether a process has begun to heal its log.
+    /// Whether a running process has begun to repair its WAL.
     var isHealing = false
 }
 
@@ -22,8 +23,8 @@ struct DamageHistory {
 struct OperatorNeeded: Error {}
 
 extension SimulatedCluster {
-    /// Returns whether a member that has been admitted may run, although it may have forgotten
-    /// promises. It cannot know that while the members that do are down or cut off.
+    /// Returns whether an admitted member may run, although it may have lost acknowledged entries
+    /// or votes. It cannot detect that loss while the peers that know of it are unreachable.
     func mayForget(_ member: SimulatedMember) throws -> Bool {
         guard exchange(&member.corruption.hasForgotten, with: false) else { return true }
         if member.corruption.mayNeedOperator { throw OperatorNeeded() }
@@ -37,7 +38,8 @@ extension SimulatedCluster {
         return true
     }
 
-    /// Whether a majority of other members has committed in a term that `member` has not left.
+    /// Whether a quorum without `member` has committed all entries, in the term of `member` or a
+    /// later one.
     private func othersAgree(without member: SimulatedMember) -> Bool {
         let others = running.filter { network.connects(member, $0) }.compactMap(
             \.process?.replica.status)
@@ -47,7 +49,8 @@ extension SimulatedCluster {
                 > plan.memberCount / 2
     }
 
-    /// Takes the step of the row `behind`, until the member no longer names it.
+    /// Follows the manual's advice for the situation `behind`: transfers the leadership until the
+    /// member no longer reports that situation.
     func moveLeader(for member: SimulatedMember) {
         host(member).after(2_000_000_000) { [unowned self] in
             guard member.situation == .behind, let id = member.process?.replica.status.leader
@@ -62,7 +65,7 @@ extension SimulatedCluster {
         }
     }
 
-    /// Lets some members crash at one of the next operations of the healing of their log.
+    /// Sometimes lets a member crash while it repairs its WAL.
     func interruptHealing(of member: SimulatedMember, _ outputs: [ApplyOutput]) {
         for case .log(.leaveSegment) in outputs {
             member.corruption.isHealing = true

@@ -1,4 +1,4 @@
-//  Damages the synced files of one member, or of a minority, and checks that it does not stay.
+//  Corrupts fsynced data on one member or on a minority, and checks that the members repair it.
 
 import EtcdAdmission
 import EtcdBackend
@@ -9,15 +9,15 @@ import Raft
 import RuntimeCore
 import TestSupport
 
-final class SimulatedDamage {
+final class SimulatedCorruption {
     private static let directory = SimulatedMember.directory
     private static let folders = [directory.wal, directory.snapshots, directory.savedIndex]
 
     private unowned let cluster: SimulatedCluster
     private var random: RandomSource
-    /// By member, its files at an earlier time.
+    /// For each member, its files at an earlier time.
     private var copies: [Int: [String: [UInt8]]] = [:]
-    /// The peer URLs of the machines whose files may still be damaged.
+    /// The peer URLs of the machines whose files may still be corrupted.
     private var affected: [String] = []
 
     init(cluster: SimulatedCluster, random: RandomSource) {
@@ -67,14 +67,14 @@ final class SimulatedDamage {
 
     private func strike(_ member: SimulatedMember) throws {
         if member.process?.replica.status.raftState == .leader {
-            cluster.occurrences[.damagedLeader] += 1
+            cluster.occurrences[.corruptedLeader] += 1
         }
         let isSmall = cluster.plan.memberCount < 3
         let older = !isSmall && random.oneIn(6) ? copies[member.number] : nil
         if older != nil || random.oneIn(3) {
             try cluster.crash(member, restartAfter: UInt64(1 + random.below(1_000)) * 1_000_000)
         }
-        // Only a running member can heal its log without a majority of others.
+        // Without a quorum of peers, only a running member can repair its WAL.
         member.corruption.mayNeedOperator =
             isSmall && (!member.isRunning || cluster.plan.corruption?.isOnlyFault == false)
         affected.append(member.peerURL)
@@ -82,10 +82,10 @@ final class SimulatedDamage {
         member.process?.mayBeCorrupted = true
         // Only a checksum error is repaired without the operator's permission.
         member.settings.clusterState = older == nil ? .new : .auto
-        if let older { rollBack(member, to: older) } else { damageSector(of: member) }
+        if let older { rollBack(member, to: older) } else { corruptSector(of: member) }
     }
 
-    /// Returns all folders, or one of them, to their older content.
+    /// Resets the data directory, or one folder in it, to its older content.
     private func rollBack(_ member: SimulatedMember, to older: [String: [UInt8]]) {
         member.losePower()
         let prefix = random.oneIn(2) ? Self.directory.member : Self.folders[random.below(3)]
@@ -93,11 +93,11 @@ final class SimulatedDamage {
             member.disk[path] = nil
             member.disk[path] = older[path]
         }
-        cluster.trace.add(cluster.time.now, member.number, "damage: \(prefix) is rolled back")
+        cluster.trace.add(cluster.time.now, member.number, "corruption: \(prefix) is rolled back")
         cluster.occurrences[.rolledBack] += 1
     }
 
-    private func damageSector(of member: SimulatedMember) {
+    private func corruptSector(of member: SimulatedMember) {
         let disk = member.disk
         let paths = files(of: member).keys.sorted().filter { !disk.syncedSectors(of: $0).isEmpty }
         let database = paths.filter { $0 == Self.directory.database }
@@ -105,13 +105,13 @@ final class SimulatedDamage {
             (.corruptedDatabase, database), (.corruptedDatabase, database),
             (.corruptedWAL, paths.filter { $0.hasSuffix(".wal") }),
             (.corruptedSnapshot, paths.filter { $0.hasSuffix(".snap") }),
-            (.damagedIndex, paths.filter { $0.hasPrefix(Self.directory.savedIndex) }),
+            (.corruptedIndex, paths.filter { $0.hasPrefix(Self.directory.savedIndex) }),
         ]
         let target = any(of: all.filter { !$0.paths.isEmpty })
         let path = any(of: target.paths, prefersLast: true)
         let sector = any(
             of: disk.syncedSectors(of: path), prefersLast: target.kind == .corruptedWAL)
-        // The log of a single member replaces its database only until a segment is purged.
+        // A single member can rebuild its database from its WAL only until a segment is purged.
         if cluster.plan.memberCount == 1, target.kind == .corruptedDatabase,
             !RepairFiles(Self.directory, in: disk).rebuilds(after: StorageCorruption(.database, ""))
         {
@@ -128,9 +128,9 @@ final class SimulatedDamage {
                 disk[source]![any(of: disk.syncedSectors(of: source))].prefix(bytes.count))
         default: break
         }
-        disk.damage(path, at: sector.lowerBound, with: kind == .unreadableSector ? nil : bytes)
+        disk.corrupt(path, at: sector.lowerBound, with: kind == .unreadableSector ? nil : bytes)
         cluster.trace.add(
-            cluster.time.now, member.number, "damage: \(kind) at \(sector) of \(path)")
+            cluster.time.now, member.number, "corruption: \(kind) at \(sector) of \(path)")
         for occurrence in [target.kind, kind] { cluster.occurrences[occurrence] += 1 }
     }
 
@@ -141,8 +141,8 @@ final class SimulatedDamage {
 }
 
 extension SimulatedMember {
-    /// Whether a start from a copy of the disk finds all that the member has promised, and an
-    /// intact database. Damage may remain in free pages and in files that are no longer needed.
+    /// Whether a startup from a copy of the disk finds an intact database and everything that the
+    /// member has acknowledged. Corruption may remain in free pages and in obsolete files.
     fileprivate var hasSoundFiles: Bool {
         let copy = SimulatedDisk(copying: disk)
         do {
