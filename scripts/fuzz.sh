@@ -1,8 +1,8 @@
 #!/bin/bash
-# Looks for inputs that bring a parser down (Tests/Fuzzing/Fuzzers), with libFuzzer and the address sanitizer.
+# Searches for inputs that crash a parser (Tests/Fuzzing/Fuzzers), with libFuzzer and the address sanitizer.
 # Usage: scripts/fuzz.sh NAME SECONDS     (NAME: a folder of Tests/Fuzzing/Fuzzers/seeds, or all)
-# Each target runs for so many seconds, or until its first finding, and gets one line of summary. Inputs
-# that it finds and its output are left in .build/fuzz-findings; a finding becomes a seed before it is mended.
+# Each target runs for SECONDS or until its first failure, and prints one summary line. Failing inputs and
+# the output stay in .build/fuzz-findings. Add a failing input to the seeds before you fix the bug.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 names=${1:?which parser}
@@ -18,7 +18,7 @@ scratch=${FUZZ_SCRATCH:-.build/fuzz}
 export ETCD_SWIFT_FUZZ=1
 nice -n 19 swift build --scratch-path "$scratch" --product Fuzzers
 program=$(swift build --scratch-path "$scratch" --show-bin-path)/Fuzzers
-# Swift's own report of a crash would keep libFuzzer from writing the input down.
+# Swift's own crash report would prevent libFuzzer from saving the input.
 export SWIFT_BACKTRACE=enable=no
 
 status=0

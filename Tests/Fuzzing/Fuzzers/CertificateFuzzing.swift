@@ -5,8 +5,8 @@
 enum CertificateFuzzing {
     /// Verifies a chain for a client and for a server.
     ///
-    /// The input is a part with a host, and certificates with lengths of two bytes. The last one is
-    /// the trusted authority. Its own signature is never checked, so that changes of its
+    /// The input is a part with a host, followed by certificates with lengths of two bytes. The
+    /// last one is the trusted CA. Its own signature is never checked, so that changes of its
     /// constraints still leave a valid chain.
     static func chain(_ input: [UInt8]) -> Bool {
         var input = FuzzInput(input)

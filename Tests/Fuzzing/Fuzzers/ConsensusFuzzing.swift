@@ -1,5 +1,6 @@
-//  A member among peers that lie: they send whatever the transport lets pass, and the member
-//  applies what that commits. It may report a failure and stop, but its log must stay intact.
+//  A member with malicious peers. They send any message that the transport accepts, and the member
+//  applies what these messages commit. It may report a failure and stop, but its WAL must stay
+//  intact.
 
 import EtcdMembership
 import EtcdWAL
@@ -37,13 +38,14 @@ private struct LyingPeers {
         return isRunning
     }
 
-    /// With the highest bit of its first byte, a step leaves the log and apply roles behind.
+    /// Runs one step. If the highest bit of its first byte is set, the WAL and apply roles do not
+    /// run.
     private mutating func step() {
         let first = input.byte()
         switch first & 127 {
         case 0..<104: send(Self.kinds[Int(first & 127) % Self.kinds.count])
         case 104..<112: for _ in 0..<input.byte() % 24 { member.advance(milliseconds: 100) }
-        case 112..<116: member.runLog()
+        case 112..<116: member.runWALRole()
         case 116..<120: member.runApply()
         case 120..<124: member.receive(.snapshotSent(peer(), succeeded: first & 1 == 0))
         default: restart()
@@ -56,12 +58,12 @@ private struct LyingPeers {
         let log = FuzzedMember.directory.wal
         do {
             let findings = try WAL.survey(fileSystem: disk, directory: log).findings
-            promise(findings.isEmpty, "the member has damaged its log: \(findings)")
+            promise(findings.isEmpty, "the member has corrupted its WAL: \(findings)")
             for start in try WAL.validSnapshots(fileSystem: disk, directory: log).suffix(1) {
                 _ = try WAL.read(fileSystem: disk, directory: log, at: start)
             }
         } catch {
-            promise(false, "the member cannot read its log: \(error)")
+            promise(false, "the member cannot read its WAL: \(error)")
         }
         member = FuzzedMember.start(on: disk) ?? member
     }
@@ -113,7 +115,7 @@ private struct LyingPeers {
         member.receive(.messages([message]))
     }
 
-    /// Each list of members is a byte with one bit for each id. Empty data stands for the
+    /// Each list of members is a byte with one bit for each ID. Empty data stands for the
     /// membership of the voters.
     private mutating func snapshot(at index: LogIndex, _ term: Term) -> Snapshot {
         let lists = (0..<4).map { _ -> [MemberID] in

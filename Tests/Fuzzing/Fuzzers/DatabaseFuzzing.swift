@@ -31,7 +31,7 @@ enum DatabaseFuzzing {
         guard (try? change(&expected, on: disk)) != nil else { return false }
         let after = read(disk)
         guard before.problems.isEmpty else { return false }
-        promise(after?.problems == [], "commits have damaged the file: \(after?.problems ?? [])")
+        promise(after?.problems == [], "commits have corrupted the file: \(after?.problems ?? [])")
         promise(after?.content == expected, "the file has other content than was committed")
         return true
     }

@@ -112,7 +112,7 @@ func succeeding<Result>(_ body: () throws -> Result) -> Result {
     }
 }
 
-/// An invariant for all inputs.
+/// Checks an invariant that must hold for all inputs.
 func promise(_ isKept: Bool, _ what: @autoclosure () -> String) {
     precondition(isKept, what())
 }

@@ -1,4 +1,4 @@
-//  A member with the three roles of production, for targets that start it from damaged files or
+//  A member with the three roles of production, for targets that start it from corrupted files or
 //  send it messages.
 
 import EtcdBackend
@@ -22,7 +22,7 @@ final class FuzzedMember {
 
     /// Whether the member has ended, by request or after it has reported a failure.
     private(set) var hasStopped = false
-    /// The last entry that the log has received.
+    /// The last entry that the WAL has received.
     private(set) var last: (index: LogIndex, term: Term)
     /// The latest context that the member has sent with a heartbeat.
     private(set) var context = Bytes.empty
@@ -44,7 +44,7 @@ final class FuzzedMember {
         ids.map { Member(id: $0, peerURLs: ["http://m\($0):2380"]) }
     }
 
-    /// Creates the log of member 1 in a new cluster.
+    /// Creates the WAL of member 1 in a new cluster.
     static func createWAL(on disk: ExactDisk, members ids: [MemberID]) -> OpenedWAL {
         succeeding {
             try Bootstrap.create(
@@ -63,7 +63,7 @@ final class FuzzedMember {
         try backend.commit()
     }
 
-    /// Starts from the files on `disk`. Returns `nil` if the start reports an error.
+    /// Starts from the files on `disk`. Returns `nil` if the startup reports an error.
     static func start(on disk: ExactDisk) -> FuzzedMember? {
         do {
             let opened = try Bootstrap.open(directory, in: disk, segmentBytes: segmentBytes)
@@ -124,7 +124,7 @@ final class FuzzedMember {
     func settle() {
         for _ in 0..<1_000 {
             runConsensus()
-            runLog()
+            runWALRole()
             runApply()
             let isIdle = consensusInputs.isEmpty && logInputs.isEmpty && applyInputs.isEmpty
             if isIdle || hasStopped { return }
@@ -158,7 +158,7 @@ final class FuzzedMember {
         }
     }
 
-    func runLog() {
+    func runWALRole() {
         if hasStopped { return }
         var outputs: [WALOutput] = []
         log.run(exchange(&logInputs, with: []), now: clock.now(), outputs: &outputs)

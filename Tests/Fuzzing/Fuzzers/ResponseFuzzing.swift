@@ -65,7 +65,7 @@ enum ResponseFuzzing {
         connect(channel)
         let pool = HTTPClientPool(loop: loop, tls: nil, localAddress: nil)
         pool.keep(connection)
-        // A repetition would dial.
+        // A retry would open a new connection.
         let request = HTTPClientRequest(
             method: options & 1 != 0 ? "HEAD" : "GET", origin: origin, target: "/",
             isRepeatable: false)

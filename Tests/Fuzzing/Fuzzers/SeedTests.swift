@@ -37,7 +37,7 @@ struct SeedTests {
         }
     }
 
-    @Test("cause no crash", arguments: FuzzTarget.allCases)
+    @Test("no seed causes a crash", arguments: FuzzTarget.allCases)
     func replay(_ target: FuzzTarget) throws {
         let folder = "\(Self.folder)/\(target.rawValue)"
         let names = Self.names(in: folder)
@@ -53,7 +53,7 @@ struct SeedTests {
         }
     }
 
-    @Test("belong to existing targets")
+    @Test("all seeds belong to existing targets")
     func folders() {
         #expect(Set(Self.names(in: Self.folder)) == Set(FuzzTarget.allCases.map(\.rawValue)))
     }

@@ -1,4 +1,4 @@
-//  Log segments and snapshot files. The targets add the checksums, which a fuzzer cannot guess.
+//  WAL segments and snapshot files. The targets add the checksums, which a fuzzer cannot guess.
 
 import EtcdMembership
 import EtcdProto
@@ -14,7 +14,7 @@ import TestSupport
 enum WALFuzzing {
     private static let directory = FuzzedMember.directory
 
-    /// Inspects a log, and starts a member from it.
+    /// Inspects a WAL, and starts a member from it.
     ///
     /// The input consists of parts: a kind, a length of one byte, and content. Kinds 1 to 5 are
     /// those of records, which get their frames here. Kind 6 begins the segment that its two
@@ -96,7 +96,7 @@ enum WALFuzzing {
         }
     }
 
-    /// The second start reads what the first one has added to the files.
+    /// The second startup reads what the first one has added to the files.
     private static func startTwice(on disk: ExactDisk) -> Bool {
         guard let member = FuzzedMember.start(on: disk) else { return false }
         member.use()

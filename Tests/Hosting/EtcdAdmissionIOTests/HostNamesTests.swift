@@ -1,4 +1,4 @@
-//  Host names without an address at the start.
+//  Host names that do not resolve at startup.
 
 import TestSupport
 import Testing

@@ -25,7 +25,7 @@ struct JoinFailureTests {
     }
 
     @Test(
-        "only a rejected certificate makes a failed connection a matter of credentials",
+        "a failed connection counts as a credentials error only if a certificate was rejected",
         arguments: [
             ("remote error: tls: bad certificate", true),
             ("remote error: tls: certificate required", true),

@@ -1,4 +1,4 @@
-//  Reports about long steps of a start.
+//  Progress reports for long steps of the startup.
 
 import EtcdProcessSupport
 import NIOCore
@@ -10,7 +10,7 @@ import Testing
 @testable import EtcdAdmissionIO
 
 @Suite(.oneAtATime) struct StartProgressTests {
-    @Test("A step that takes long logs its progress every ten seconds, until it ends")
+    @Test("a long step logs its progress every ten seconds, until it ends")
     func steps() {
         let loop = EmbeddedEventLoop()
         let log = RecordedLog()

@@ -118,7 +118,7 @@ struct AuditLogTests {
             count += 1
         }
         #expect(count < 1_000)
-        // One that was in flight, and one that was rejected.
+        // One write that was in flight, and one that was rejected.
         log.note(large)
         log.note(record)
         var read = record

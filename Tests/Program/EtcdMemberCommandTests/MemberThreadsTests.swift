@@ -1,4 +1,4 @@
-//  The end of a member's pools.
+//  How the thread pools of a member shut down.
 
 import EtcdProcessSupport
 import RuntimePosix

@@ -1,4 +1,4 @@
-//  A role on the threads that borrow it.
+//  Other threads can borrow a role, which means that they run it in place of its own thread.
 
 import EtcdNet
 import EtcdReplica
@@ -30,7 +30,7 @@ private struct ClosureRole: Role {
     }
 }
 
-/// A running thread that no post wakes, and what its role has put out.
+/// A running role thread that posts do not wake, and the outputs of its role.
 private final class Host: Sendable {
     let thread = RoleThread(name: "role", clock: SystemClock())
     let mailbox = Mailbox<ClosureRole.Input>(capacity: 1 << 20)
@@ -62,7 +62,7 @@ private final class Host: Sendable {
 
 @Suite("Borrowed roles", .oneAtATime, .timeLimit(.minutes(1)))
 struct RoleBorrowingTests {
-    @Test("a borrower makes one run, and leaves later messages to the role's thread")
+    @Test("a borrower runs the role once, and leaves later messages to the role's thread")
     func oneRun() async throws {
         let host = Host()
         defer { host.thread.stop() }
@@ -80,7 +80,7 @@ struct RoleBorrowingTests {
         #expect(host.lastThread != caller)
     }
 
-    @Test("the role's thread keeps a time that a borrowed run has set")
+    @Test("the role's thread wakes at the time that a borrowed run has set")
     func earlierTime() async throws {
         let host = Host()
         defer { host.thread.stop() }
@@ -90,7 +90,7 @@ struct RoleBorrowingTests {
         try await waitUntil { host.outputs.last == -1 }
     }
 
-    @Test("nobody runs the role after a stop")
+    @Test("no thread runs the role after a stop")
     func stop() {
         let host = Host()
         host.post()
@@ -100,7 +100,7 @@ struct RoleBorrowingTests {
         #expect(host.outputs == [1])
     }
 
-    @Test("the posts of one task of an event loop share a run, which that loop makes")
+    @Test("an event loop runs the role once for all posts of one of its tasks")
     func batch() async throws {
         let (host, loops) = (Host(), EventLoops(count: 2))
         let borrowers = BorrowingLoops(loops.all, role: host.thread)

@@ -83,7 +83,7 @@ struct ThreadTests {
         #expect(seen.withLock { $0 } == [1])
     }
 
-    @Test("what a role was built from is released when the role runs")
+    @Test("the values from which a role was built are released when the role runs")
     func releasesBuilders() {
         final class Source: Sendable {}
         var source: Source? = Source()

@@ -16,7 +16,7 @@ import Testing
 
 @testable import EtcdMemberCommand
 
-/// Reads the log whenever a reply arrives.
+/// Reads the WAL whenever a reply arrives.
 private final class WALReader: ReplyPort {
     let number = 0
     let contents: AsyncStream<WALContents>
@@ -107,7 +107,7 @@ struct RoleWiringTests {
         return response
     }
 
-    @Test("a client's response means that the log has the commit index of its write")
+    @Test("a client's response means that the WAL has the commit index of its write")
     func commitIndexBeforeReplies() async throws {
         let temporary = TemporaryDirectory()
         defer { withExtendedLifetime(temporary) {} }

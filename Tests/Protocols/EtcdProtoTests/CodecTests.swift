@@ -171,7 +171,7 @@ struct PayloadTests {
 
     @Test("the union contains versions, attributes, v2 requests or others")
     func union() throws {
-        // 1300 {1: "3.5.0"} with a header id.
+        // 1300 {1: "3.5.0"} with a header ID.
         let version = try EntryPayload.decode(
             bytes("a2 06 02 08 09  a2 51 07 0a 05 332e352e30"))
         guard case .internalRequest(let request) = version else {
@@ -228,7 +228,7 @@ struct PayloadTests {
         #expect(try EntryPayload.decode(Bytes(output)) == .internalRequest(record))
     }
 
-    @Test("a request's own id has precedence over that in its header")
+    @Test("a request's own ID has precedence over that in its header")
     func requestID() throws {
         #expect(try InternalRaftRequest(decoding: bytes("08 05  a2 06 02 08 09")).id == 5)
         #expect(try InternalRaftRequest(decoding: bytes("a2 06 02 08 09")).id == 9)

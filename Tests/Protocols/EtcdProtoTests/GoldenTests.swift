@@ -59,7 +59,7 @@ struct GoldenTests {
         return (0..<20).allSatisfy { _ in type.random(&random) == M() }
     }
 
-    @Test("every kind of request has its field in the union of the log")
+    @Test("every kind of request has its field in InternalRaftRequest")
     func raftRequests() throws {
         let entries = records(goldenRaftRequests)
         #expect(entries.count == 29)

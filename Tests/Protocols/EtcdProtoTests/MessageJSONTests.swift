@@ -283,7 +283,7 @@ struct MessageJSONTests {
     }
 
     @Test(
-        "The position of the first invalid base64 character.",
+        "the error has the position of the first invalid base64 character",
         arguments: [
             ("Zg==", nil), ("Zm9v", nil), ("+/8=", nil), ("", nil), ("Zg\n==\r\n", nil),
             ("Zg", 0), ("Zg=", 3), ("Zm8", 0), ("Zm9vYg", 4), ("Zm9vYg=", 7), ("-_8=", 0),

@@ -219,7 +219,7 @@ struct MessageTests {
             try TxnRequest(decoding: nested(MessageReader.depthMax / 2 + 1))
         }
         #expect(throws: ProtobufError.nestedTooDeeply) { try TxnRequest(decoding: nested(4000)) }
-        // The log wraps the request of a client.
+        // A Raft entry wraps the request of a client.
         var wrapped: [UInt8] = []
         wrapped.appendField(6, allowed)
         _ = try InternalRaftRequest(decoding: Bytes(wrapped))
@@ -264,7 +264,7 @@ struct KeyValueListTests {
         #expect(records == [encoded(first), encoded(second), .empty])
     }
 
-    @Test("a message encodes them with its own field number")
+    @Test("a message encodes the records with its own field number")
     func framing() throws {
         let list: KeyValueList = [first, second]
         let inRange = encoded(RangeResponse(kvs: list))

@@ -43,7 +43,9 @@ struct EarlyElectionTests {
         Message(kind, from: 1, term: term, logTerm: 1, index: 1, context: context)
     }
 
-    @Test("two followers that were refused elect a leader at once", arguments: [true, false])
+    @Test(
+        "two followers whose connections the leader refuses elect a new leader at once",
+        arguments: [true, false])
     func atOnce(preVote: Bool) {
         let (first, second) = (follower(1, preVote: preVote), follower(2, preVote: preVote))
         #expect(refuse(second).isEmpty)
@@ -78,7 +80,9 @@ struct EarlyElectionTests {
         #expect(old.status.leader == 1)
     }
 
-    @Test("requests that cross elect the longer log, or else the lower id", arguments: [1, 2])
+    @Test(
+        "of two simultaneous candidates, the longer Raft log wins, or else the lower ID",
+        arguments: [1, 2])
     func crossing(entries: Int) {
         let first = follower(1)
         let second = follower(2, log: [UInt64](repeating: 1, count: entries))
@@ -90,7 +94,7 @@ struct EarlyElectionTests {
         #expect(first.status.term == 2)
     }
 
-    @Test("a follower that is refused alone keeps its leader, and holds proposals back")
+    @Test("if only one follower is refused, it keeps its leader and holds proposals back")
     func alone() {
         let (first, second) = (follower(1), follower(2))
         deliver(refuse(first) + tick(first, times: 5), among: [first, second])
@@ -106,7 +110,7 @@ struct EarlyElectionTests {
     }
 
     @Test(
-        "a voter hears only marked requests, and only after the leader has refused it",
+        "a voter grants only requests marked as early, and only after the leader refused it",
         arguments: [Message.Kind.preVote, .vote])
     func voter(kind: Message.Kind) {
         let voter = follower(2)

@@ -74,7 +74,7 @@ struct ElectionPaperTests {
         #expect(requests.map(\.to) == [2, 3])
     }
 
-    @Test("5.2: a candidate needs the votes of a majority", arguments: [3, 5, 7])
+    @Test("5.2: a candidate needs the votes of a quorum", arguments: [3, 5, 7])
     func majority(size: Int) {
         let voters = (1...UInt64(size)).map { MemberID($0) }
         let bench = Bench(voters: voters)
@@ -87,7 +87,7 @@ struct ElectionPaperTests {
         #expect(bench.status.raftState == .leader)
     }
 
-    @Test("5.2: a candidate that is rejected by a majority becomes a follower")
+    @Test("5.2: a candidate that is rejected by a quorum becomes a follower")
     func rejected() {
         let bench = Bench()
         bench.member.node.campaign()

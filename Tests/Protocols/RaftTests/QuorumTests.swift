@@ -31,7 +31,7 @@ struct QuorumTests {
         return worst ? .won : best ? .pending : .lost
     }
 
-    @Test("the committed index is the largest that a majority of each half has reached")
+    @Test("the committed index is the largest that a quorum of each half has reached")
     func committedIndex() {
         var random = RandomSource(seed: 7)
         for _ in 0..<5_000 {

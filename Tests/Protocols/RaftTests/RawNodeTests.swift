@@ -23,7 +23,7 @@ struct RawNodeTests {
         return bench
     }
 
-    @Test("a vote is synced before it is sent, also in a term that is already durable")
+    @Test("a vote is fsynced before it is sent, also in a term that is already durable")
     func voteInKnownTerm() {
         var disk = TestDisk()
         let members = ConfState(voters: [1, 2, 3])

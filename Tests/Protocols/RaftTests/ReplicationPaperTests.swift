@@ -21,7 +21,7 @@ struct ReplicationPaperTests {
         #expect(appends.allSatisfy { $0.entries.map(\.data) == [Bytes("x")] })
     }
 
-    @Test("5.3: an entry is committed with its predecessors when a majority has it")
+    @Test("5.3: an entry is committed with its predecessors when a quorum has it")
     func commit() throws {
         let bench = Bench(voters: [1, 2, 3, 4, 5])
         bench.lead()
@@ -212,7 +212,7 @@ struct ReplicationPaperTests {
         #expect(bench.member.readStates == [ReadState(index: 1, context: Bytes("r"))])
     }
 
-    @Test("thesis 6.4: responses to an earlier round confirm no read, even after a repetition")
+    @Test("thesis 6.4: responses to an earlier round confirm no read, even after a retry")
     func repeatedRead() throws {
         let bench = Bench()
         bench.lead()
@@ -229,7 +229,7 @@ struct ReplicationPaperTests {
         #expect(bench.member.readStates.isEmpty)
     }
 
-    @Test("thesis 6.4: also a single voter must commit in its term before it serves a read")
+    @Test("thesis 6.4: even a single voter must commit in its term before it serves a read")
     func readAlone() {
         let bench = Bench(voters: [1], log: [1, 1], commit: 1)
         bench.member.node.campaign()

@@ -50,7 +50,7 @@ private struct Violation: Error, CustomStringConvertible {
     let description: String
 }
 
-/// A cluster of cores with its network, and everything that the members have promised.
+/// A cluster of Raft nodes with its network, and the records that the safety checks need.
 private final class ChaosCluster {
     var random: RandomSource
     let plan: FaultPlan
@@ -62,7 +62,7 @@ private final class ChaosCluster {
     var readCount = 0
     var confirmedReads = 0
 
-    // The promises.
+    // The records for the safety checks.
     var leaders: [Term: MemberID] = [:]
     /// Term and state hash at each applied index.
     var applied: [(term: Term, hash: UInt64)?] = []

@@ -16,7 +16,7 @@ final class ScenarioCluster {
     private var network: [Message] = []
     /// Members with a stalled disk.
     private var stalled: Set<MemberID> = []
-    /// Members that can only communicate with members of the same number.
+    /// The network partition of each member. Only members with the same number can communicate.
     private var sides: [MemberID: Int] = [:]
 
     func execute(_ command: ScenarioCommand) throws -> String {

@@ -1,4 +1,4 @@
-//  The file `member/admission`, and what a start does if it is damaged.
+//  The file `member/admission`, and what happens at startup if it is corrupted.
 
 import EtcdMembership
 import EtcdWAL
@@ -32,7 +32,7 @@ struct AdmissionRecordTests {
         try record.write(to: directory, in: disk)
     }
 
-    @Test("it survives a power failure, and no changed bit or lost end goes unnoticed")
+    @Test("the record survives a power failure, and any flipped bit or truncation is detected")
     func checksum() throws {
         disk.losePower()
         #expect(try AdmissionRecord.read(from: directory, in: disk) == record)
@@ -47,7 +47,7 @@ struct AdmissionRecordTests {
         }
     }
 
-    @Test("what peers have said to an earlier release is no finding")
+    @Test("a verdict of peers that an earlier release has recorded does not count as corruption")
     func verdictOfPeers() throws {
         let content = "damage an older copy\ndamage-part log\npeers-term 3\nwas-ahead true\n"
         disk[directory.admission] = Array(
@@ -55,7 +55,7 @@ struct AdmissionRecordTests {
         #expect(try AdmissionRecord.read(from: directory, in: disk) == AdmissionRecord())
     }
 
-    @Test("a damaged record stops only a member without a log", arguments: [false, true])
+    @Test("a corrupted record stops only a member without a WAL", arguments: [false, true])
     func corrupted(hasWAL: Bool) throws {
         let members = [Member(id: 1, peerURLs: ["http://a:1"], name: "a")]
         if hasWAL {
@@ -77,7 +77,7 @@ struct AdmissionRecordTests {
         case .ask(let query): #expect(hasWAL && query == .open(.restart(forcesNewCluster: false)))
         case .finish(.stop(.failed(let error))):
             #expect(!hasWAL && error.situation == .missingFiles)
-        default: Issue.record("the start neither opens its files nor ends")
+        default: Issue.record("the startup neither opens its files nor ends")
         }
     }
 
@@ -91,7 +91,7 @@ struct AdmissionRecordTests {
             LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
     }
 
-    @Test("a member takes neither the WAL of another one nor a directory that has lost its data")
+    @Test("a member rejects the WAL of another member, and a data directory that lost its data")
     func lockedWithoutData() throws {
         func situation(after events: [Admission.Event], then change: () throws -> Void = {}) throws
             -> Situation?
@@ -115,7 +115,7 @@ struct AdmissionRecordTests {
         #expect(try situation(after: [.locked(path: "/wal/0.wal")]) == .wrongSettings)
     }
 
-    @Test("a member changes no file while its directory is in use, and keeps its advice current")
+    @Test("while its data directory is in use, a member changes no file and updates its advice")
     func lockedDirectory() throws {
         try disk.createDirectory(directory.member, permissions: 0o700)
         let record = Array("phase emptying\n".utf8)
@@ -135,8 +135,8 @@ struct AdmissionRecordTests {
         #expect(disk[directory.admission] == record)
     }
 
-    @Test("without a log, --force-new-cluster has no effect")
-    func forceWithoutLog() {
+    @Test("without a WAL, --force-new-cluster has no effect")
+    func forceWithoutWAL() {
         let disk = SimulatedDisk()
         var settings = AdmissionSettings(
             directory: directory,

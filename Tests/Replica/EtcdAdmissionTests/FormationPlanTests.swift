@@ -1,4 +1,4 @@
-//  The decisions of a member without data. The simulator tries the orders of events.
+//  The decisions of a member without data. The simulator covers the possible orders of events.
 
 import EtcdDataDirectory
 import EtcdMembership
@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdAdmission
 
-@Suite("Forming or joining a cluster", .oneAtATime)
+@Suite("Bootstrapping or joining a cluster", .oneAtATime)
 struct FormationPlanTests {
     private let expected = ClusterFormation.initialMembers(
         ["a", "b", "c"].map { ($0, "http://\($0):2380") }, token: "")
@@ -53,8 +53,8 @@ struct FormationPlanTests {
         .returning(Rejoin(formerID: expected[0].id, clusterID: 7, peerURLs: [], isLearner: false))
     }
 
-    @Test("a new cluster needs the same offer of each expected member twice, and no other cluster")
-    func forming() throws {
+    @Test("a bootstrap needs the same offer from each initial member twice, and no other cluster")
+    func bootstrapping() throws {
         let offers = try [plan(1), plan(2), plan(2, .empty(MemberID(9)))].map { plan in
             var report = PeerReport()
             report.offer = plan.offer
@@ -71,7 +71,7 @@ struct FormationPlanTests {
         #expect(plan(0, returning).offer == nil)
     }
 
-    @Test("among two clusters, only a member that knows its own proceeds")
+    @Test("if the peers are in two clusters, only a member that knows its cluster ID joins")
     func twoClusters() {
         let states = [url(1): running(8), url(2): running()]
         #expect(step(states).contains("different clusters"))
@@ -83,7 +83,7 @@ struct FormationPlanTests {
                     endpoints: ["client2", "client1"], replaces: expected[0].name, clusterID: 7))
     }
 
-    @Test("a foreign cluster at the address of a peer is neither joined nor taken for emptiness")
+    @Test("a foreign cluster at a peer's address is not joined, and does not count as empty")
     func foreignCluster() {
         let other = Member(id: 5, peerURLs: ["http://x:2380"], name: "x", clientURLs: ["x"])
         let foreign = PeerReport(ofEtcd: RunningCluster(members: [other], clusterID: 8), at: "")
@@ -99,8 +99,8 @@ struct FormationPlanTests {
         #expect(step(states).contains("replaces: \"\(expected[0].name)\""))
     }
 
-    @Test("an id that has run is not used again, even if its file has come back")
-    func rolledBackFounder() {
+    @Test("the ID of a member that has run is not reused, even if an old file still offers it")
+    func usedID() {
         #expect(step([url(1): running()], origin: .empty(expected[0].id)).hasPrefix("join"))
     }
 }

@@ -1,4 +1,4 @@
-//  The decision whether a process is the member whose data it has.
+//  Decides whether a process really is the member whose data directory it has.
 
 import EtcdMembership
 import Raft
@@ -25,8 +25,8 @@ struct IdentityEvidenceTests {
         #expect(found.decision == .copy(of: "y"))
     }
 
-    @Test("without a response, the name or a peer URL is enough, unless a peer hears the member")
-    func silence() {
+    @Test("without a response, the name or a peer URL suffices, unless the member runs elsewhere")
+    func noResponse() {
         for listed in [[local, peer], nil] {
             #expect(evidence("copy", at: "y", listed: listed).decision == .assumed)
             #expect(evidence("copy", at: "new", listed: listed).decision == .foreign)

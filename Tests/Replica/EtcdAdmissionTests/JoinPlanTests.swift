@@ -154,7 +154,7 @@ struct JoinPlanTests {
     }
 
     @Test(
-        "a leader that gives no report ends the start with an error that names its section"
+        "if the leader sends no report, the join fails with a link to the manual"
     )
     func missingReport() throws {
         var (replacing, scene) = (plan("d", replaces: "c"), Scene())
@@ -168,7 +168,7 @@ struct JoinPlanTests {
         #expect(scene.seconds == 3 && error?.description.contains("#a-member-cannot-join") == true)
     }
 
-    @Test("only the leader's reports of five seconds show that a member is lost")
+    @Test("a member counts as lost only after five seconds of reports from the leader")
     func evidence() {
         var (view, scene) = (ClusterView(electionMilliseconds: 1_000), Scene())
         func states(_ count: Int) -> [ClusterView.State] {
@@ -190,7 +190,7 @@ struct JoinPlanTests {
         #expect(states(5) == Array(silence.dropFirst()))
     }
 
-    @Test("the time that a survey takes after the leader's report is no silence")
+    @Test("the time after the leader's report does not count as time without a response")
     func slowSurvey() {
         var (view, scene) = (ClusterView(electionMilliseconds: 1_000), Scene())
         view.add(scene.survey())
@@ -210,7 +210,7 @@ struct JoinPlanTests {
         #expect(inbound.hasPrefix("error: the peer URLs of this member cannot be reached by b (2)"))
     }
 
-    @Test("beside a learner that stays one, the lost voter is replaced by a voter")
+    @Test("if the cluster has a permanent learner, the lost voter is replaced by a voter")
     func otherLearner() throws {
         var (replacing, scene) = (plan("d", replaces: "c"), Scene())
         scene.members.append(member(4, "e", isLearner: true))
@@ -221,7 +221,7 @@ struct JoinPlanTests {
         #expect(try scene.step(&resumed) == .addVoter)
     }
 
-    @Test("without a vacancy, a learner that takes the only place is named, and nothing changes")
+    @Test("if no voter is missing and the learner limit is reached, the learners are reported")
     func noRoom() {
         let learners = [member(4, "e", isLearner: true), member(5, "f", isLearner: true)]
         for joining in [plan("d"), plan("d", replaces: "d")] {
@@ -232,7 +232,7 @@ struct JoinPlanTests {
         #expect(step.hasPrefix("error: the cluster has the learners e (4), f (5), but"))
     }
 
-    @Test("an interrupted start is continued under a new id, unless that learner runs")
+    @Test("an interrupted join continues under a new ID, unless the earlier learner runs")
     func interrupted() {
         let remnant = member(4, "c", at: "d", isLearner: true)
         let joining = plan("c", at: "d", replaces: "c")
@@ -244,7 +244,7 @@ struct JoinPlanTests {
         #expect(step.hasPrefix("error: member c (4) is running"))
     }
 
-    @Test("a start after the removal continues while the cluster lacks a voter")
+    @Test("a join that restarts after the removal continues while the cluster lacks a voter")
     func afterRemoval() {
         #expect(outcome(plan("d", replaces: "c")) { $0.members = [a, b] } == "add")
         let fourth = Replacement(setting: "x", lost: 9, voters: 4)
@@ -263,7 +263,7 @@ struct JoinPlanTests {
         #expect(step == "start 4")
     }
 
-    @Test("a voter that an operator has added starts with its id")
+    @Test("a voter that an operator has added starts with its ID")
     func added() {
         #expect(outcome(plan("d")) { $0.members.append(member(4, "", at: "d")) } == "start 4")
     }
@@ -307,7 +307,7 @@ struct PromotionPlanTests {
         #expect(outcome(replaces: false) == .promote)
     }
 
-    @Test("a learner waits if it or the cluster would be worse off")
+    @Test("a learner waits while its promotion would harm it or the cluster")
     func waits() {
         let steps = [
             (
@@ -335,13 +335,13 @@ struct CatchUpTests {
         }
     }
 
-    @Test("one that keeps up with writes has caught up after three checks in succession")
+    @Test("a learner that keeps up with writes has caught up after three consecutive checks")
     func level() {
         #expect(first([(0, 10), (10, 20), (20, 30), (30, 40), (40, 50)]) == 3)
         #expect(first([(10, 10), (10, 10), (10, 10)]) == nil)
     }
 
-    @Test("one that falls behind begins again")
+    @Test("the checks begin again when the learner falls behind")
     func behind() {
         #expect(first([(0, 10), (10, 20), (20, 30), (29, 40), (40, 50), (50, 60), (60, 70)]) == 6)
         // Always ten checks behind.

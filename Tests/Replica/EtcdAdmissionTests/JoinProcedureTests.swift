@@ -1,4 +1,5 @@
-//  How a start with `--join` goes on after errors. The simulator runs the whole way to a voter.
+//  How `--join` continues after errors. The simulator covers the complete join, up to the
+//  promotion.
 
 import EtcdMembership
 import EtcdReplica
@@ -12,7 +13,7 @@ import Testing
 @testable import EtcdAdmission
 @testable import EtcdDataDirectory
 
-@Suite("Start with --join", .oneAtATime)
+@Suite("Startup with --join", .oneAtATime)
 struct JoinProcedureTests {
     private let clock = ManualClock()
     private var procedure = Self.makeProcedure()
@@ -58,7 +59,7 @@ struct JoinProcedureTests {
         return error.description
     }
 
-    @Test("temporary errors lead to the next endpoint once a second, but not without end")
+    @Test("after a temporary error, the next endpoint is tried once a second, up to a limit")
     mutating func temporary() {
         for attempt in 0...26 {
             #expect(outcome == nil)
@@ -70,7 +71,7 @@ struct JoinProcedureTests {
         #expect(procedure.wakeAt == nil)
     }
 
-    @Test("another error ends the start at once")
+    @Test("any other error ends the join at once")
     mutating func permanent() {
         let requests = fail(attempt: 0, with: .notEnoughStartedMembers)
         #expect(
@@ -88,7 +89,7 @@ struct JoinProcedureTests {
         #expect(admission?.mayBeRunning == (name.isEmpty && !isLearner ? true : nil))
     }
 
-    @Test("a replacement never takes the id of the lost member", arguments: [0, 3, 4] as [UInt64])
+    @Test("a replacement never takes the ID of the lost member", arguments: [0, 3, 4] as [UInt64])
     mutating func lostMember(recorded: UInt64) {
         let record = Replacement(setting: "c", lost: MemberID(recorded), voters: 3)
         procedure = Self.makeProcedure(replaces: "c", record: recorded == 0 ? nil : record)
@@ -98,7 +99,7 @@ struct JoinProcedureTests {
         #expect((outcome != nil) == (recorded == 3))
     }
 
-    @Test("a replacement that cannot tell whose id is at its address names the way on")
+    @Test("a replacement that cannot identify the member at its address gives the next step")
     mutating func unknownVoter() {
         procedure = Self.makeProcedure(replaces: "d")
         let cluster = RunningCluster(

@@ -1,4 +1,4 @@
-//  What a member does that has stopped with a finding, by the responses of its peers.
+//  What a member does after it has detected corruption, depending on the responses of its peers.
 
 import EtcdMembership
 import EtcdReplica
@@ -14,7 +14,8 @@ private let members = (1...3).map {
     Member(id: MemberID(UInt64($0)), peerURLs: ["http://m\($0):1"], name: "m\($0)")
 }
 
-/// Member 2 has revision 50 and entry 60 of term 2, and so has a peer by default.
+/// Returns the summary of member 2: revision 50, and entry 60 of term 2. Peers have the same by
+/// default.
 private func dataSummary(
     lineage: UInt64 = 6, revision: Int64 = 50, term: Term = 2, index: LogIndex = 60
 )
@@ -80,7 +81,7 @@ struct RepairPlanTests {
         }
     }
 
-    @Test("a database needs one sound member, and a new id a majority")
+    @Test("fetching a database needs one intact peer, and rejoining with a new ID needs a quorum")
     func needs() {
         #expect(step(database, []) == "wait")
         #expect(step(database, [peer(1), peer(3, .needsDatabase)]) == "fetch [1]")
@@ -93,7 +94,7 @@ struct RepairPlanTests {
         #expect(step(log, [peer(1), peer(3)]) == "replace 2")
     }
 
-    @Test("the files stay in place unless the member can return")
+    @Test("the files stay in place unless the member can rejoin")
     func canFinish() {
         #expect(step(log, [peer(1), peer(3, canWrite: false)]) == "wait")
         #expect(step(log, [peer(1), peer(3, .behind)]) == "wait")
@@ -107,7 +108,7 @@ struct RepairPlanTests {
         #expect(plan().isMajorityCorrupted([etcd(1), peer(3, .needsDatabase)]))
     }
 
-    @Test("only the member at the own address is replaced")
+    @Test("a repair replaces only the member that has the local peer URL")
     func identity() {
         let sound = [peer(1), peer(3)]
         #expect(step(database, sound, plan: plan(id: 9)) == "replace 2")
@@ -116,7 +117,9 @@ struct RepairPlanTests {
         #expect(step(log, sound, plan: plan(id: 9, url: "http://removed:1")) == "stop")
     }
 
-    @Test("a voter returns as a voter, also in place of a learner", arguments: [false, true])
+    @Test(
+        "a former voter rejoins as a voter, even if it replaces a learner",
+        arguments: [false, true])
     func role(wasVoter: Bool) {
         var (plan, peers) = (plan(id: 9), [peer(1), peer(3)])
         plan.origin.wasVoter = wasVoter
@@ -126,7 +129,7 @@ struct RepairPlanTests {
         #expect(rejoin?.isLearner == !wasVoter, "\(step)")
     }
 
-    @Test("no file is replaced by one of another history, even a longer one")
+    @Test("no file is replaced by one of another lineage, even if that has more entries")
     func otherLineage() {
         let other = dataSummary(lineage: 10, revision: 900, term: 9, index: 900)
         for corruption in [database, log] {
@@ -137,7 +140,7 @@ struct RepairPlanTests {
         #expect(step(database, [peer(1, .member, other), peer(3)]) == "fetch [3]")
     }
 
-    @Test("intact files that are ahead of the others' stay, also after these have overtaken them")
+    @Test("intact data that is ahead of the peers is kept, even after they have overtaken it")
     func ahead() {
         let fewerKeys = dataSummary(lineage: 0, revision: 1, term: 3, index: 70)
         let fewerEntries = dataSummary(lineage: 0, term: 3, index: 12)
@@ -156,8 +159,8 @@ struct RepairPlanTests {
         #expect(step(log, further, plan: other) == "keep")
     }
 
-    @Test("short logs are continued by as many members as a majority lacks, the longest first")
-    func shortLogs() {
+    @Test("members continue from a short WAL only as needed for a quorum, the longest WAL first")
+    func shortWALs() {
         let corruption = self.short
         func short(_ number: Int, _ index: LogIndex) -> PeerReport {
             peer(number, .hasShortLog, dataSummary(index: index))
@@ -168,7 +171,7 @@ struct RepairPlanTests {
         #expect(step(corruption, [peer(1), short(3, 59)]) == "continue")
         #expect(step(corruption, [peer(1), short(3, 60)]) == "wait")
         #expect(step(corruption, [peer(1), peer(3)]) == "catch up")
-        // A cluster with another id would never send it an entry.
+        // A cluster with another ID would never send an entry to this member.
         var others = [etcd(1), etcd(3)]
         for index in others.indices { others[index].clusterID = 8 }
         #expect(step(corruption, others) == "keep")
@@ -185,7 +188,7 @@ struct RepairPlanTests {
         .permitsVote(despite: reason, isContradicted: isContradicted, seconds: seconds)
     }
 
-    @Test("a member that has lost entries votes only if that can lose nothing which a voter has")
+    @Test("a member that has lost entries votes only if that endangers no entry of any voter")
     func lostEntries() {
         let shorter = peer(3, .behind, dataSummary(index: 59))
         #expect(votes(.lostEntries, [peer(1), shorter]))

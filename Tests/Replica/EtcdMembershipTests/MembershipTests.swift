@@ -1,4 +1,4 @@
-//  Ids compared with known ones, the rules for changes as tables, and the cluster version.
+//  IDs compared with known ones, the rules for changes as tables, and the cluster version.
 
 import EtcdMembership
 import Raft
@@ -6,10 +6,10 @@ import RuntimeCore
 import TestSupport
 import Testing
 
-@Suite("Member and cluster ids", .oneAtATime)
+@Suite("Member and cluster IDs", .oneAtATime)
 struct IdentityTests {
     @Test(
-        "member ids depend on address and token",
+        "member IDs depend on address and token",
         arguments: [
             ("http://localhost:2380", 0x8e9e_05c5_2164_694d),
             ("http://192.168.7.168:2380", 0x1a66_1f2b_9997_ba39),
@@ -22,7 +22,7 @@ struct IdentityTests {
         #expect(member.id == MemberID(id))
     }
 
-    @Test("cluster ids depend on the initial members, in any order")
+    @Test("cluster IDs depend on the initial members, in any order")
     func cluster() {
         #expect(clusterID(of: [0x8e9e_05c5_2164_694d]) == 0xcdf8_1819_4e3a_8c32)
         let three: [MemberID] = [
@@ -31,7 +31,7 @@ struct IdentityTests {
         #expect(clusterID(of: three) == 0x496a_c22d_c550_e3cd)
     }
 
-    @Test("the time of an addition changes the id for an address")
+    @Test("the time of an addition changes the ID for an address")
     func addedLater() {
         let urls = ["http://10.0.0.1:2380"]
         let first = Member(
@@ -169,7 +169,7 @@ struct VersionTests {
         #expect(try proposed("3.5.0", ["4.0.0", "4.0.0"]) == nil)
     }
 
-    @Test("is not raised above the version that is held")
+    @Test("is not raised above a held version")
     func held() throws {
         let servers = ["3.7.1", "3.7.1"]
         #expect(try proposed("3.5.0", servers, limit: .etcd35) == nil)

@@ -16,7 +16,7 @@ struct BoundedExecutorTests {
         #expect((0..<2).map { _ in work.submit {} } == [true, false])
     }
 
-    @Test("clients have their turns one after the other")
+    @Test("clients take turns")
     func turns() {
         let pool = ManualPool()
         let work = BoundedExecutor(on: pool, limit: 100)
@@ -28,7 +28,7 @@ struct BoundedExecutorTests {
         #expect(done.withLock { $0 } == ["a", "b", "c", "a", "b", "a"])
     }
 
-    @Test("a client leaves half of the room to others")
+    @Test("one client can use only half of the capacity")
     func shares() {
         let work = BoundedExecutor(on: ManualPool(), limit: 10)
         func accepted(_ client: String) -> Int {

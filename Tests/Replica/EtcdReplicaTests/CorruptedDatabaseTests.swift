@@ -15,7 +15,7 @@ import Testing
 @testable import EtcdReplica
 @testable import EtcdStateMachine
 
-@Suite("Damaged database", .oneAtATime)
+@Suite("Corrupted database", .oneAtATime)
 struct CorruptedDatabaseTests {
     private static let pageBytes = 4_096
 
@@ -27,7 +27,7 @@ struct CorruptedDatabaseTests {
 
     /// Sets the position of the last element of every leaf whose first key begins with `start` to a
     /// place outside of its page. Headers stay valid, so that the file opens.
-    private func damage(_ path: String, on disk: SimulatedDisk, keysFrom start: [UInt8]) throws {
+    private func corrupt(_ path: String, on disk: SimulatedDisk, keysFrom start: [UInt8]) throws {
         let content = try disk.contents(of: path)
         let file = try disk.open(path, .readWrite, permissions: 0o600)
         defer { file.close() }
@@ -57,7 +57,7 @@ struct CorruptedDatabaseTests {
         v3State.backend.put(AuthStore.settings, key: Bytes("authFiller"), value: Self.filler)
         try v3State.commit()
         v3State.backend.close()
-        try damage(directory.database, on: disk, keysFrom: Array("auth".utf8))
+        try corrupt(directory.database, on: disk, keysFrom: Array("auth".utf8))
         #expect {
             _ = try Bootstrap.openV3State(
                 directory, in: disk, snapshot: SnapshotMetadata(index: 0, term: 0),
@@ -92,7 +92,7 @@ struct CorruptedDatabaseTests {
                 value: Bytes(record))
             try other.commit()
             other.close()
-            try damage(path, on: disk, keysFrom: start)
+            try corrupt(path, on: disk, keysFrom: start)
             #expect {
                 try v3State.restore(
                     from: path,
@@ -106,14 +106,14 @@ struct CorruptedDatabaseTests {
         }
     }
 
-    @Test("an idle member stops after a reader has detected the damage")
+    @Test("an idle member stops after a reader has detected the corruption")
     func idle() throws {
         let fixture = ReplicaFixture(disk: disk)
         var role = fixture.replica.makeApplyRole(v3: fixture.v3)
         _ = failures(&role, at: 0, [.entries([.put(bytes: 2_000, at: 1)])])
         _ = failures(&role, at: 100)
         #expect(fixture.v3.backend.pendingOperations == 0)
-        try damage(directory.database, on: disk, keysFrom: [0, 0, 0, 0])
+        try corrupt(directory.database, on: disk, keysFrom: [0, 0, 0, 0])
         let before = failures(&role, at: 200)
         #expect(before == [])
         fixture.v3.backend.scan(StoreBuckets.key, from: .empty, to: nil) { _, _ in true }

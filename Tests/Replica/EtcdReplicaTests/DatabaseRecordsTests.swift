@@ -1,4 +1,4 @@
-//  The membership in the database, compared with that in a snapshot of the log.
+//  The membership in the database, compared with that in a snapshot of the Raft log.
 
 import EtcdBackend
 import EtcdMembership

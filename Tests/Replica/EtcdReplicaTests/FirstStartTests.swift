@@ -44,7 +44,7 @@ struct FirstStartTests {
         backend.close()
     }
 
-    @Test("a log contains the initial members as soon as it exists", arguments: 0..<4)
+    @Test("a WAL contains the initial members as soon as it exists", arguments: 0..<4)
     func founding(syncs: Int) throws {
         disk.syncsBeforeFailure = syncs
         _ = try? create()
@@ -69,16 +69,16 @@ struct FirstStartTests {
         #expect(opened.entries.map { $0.data.array.starts(with: start) } == [true, true, true])
     }
 
-    @Test("a joining member starts with an empty log")
+    @Test("a joining member starts with an empty WAL")
     func joining() throws {
         try create(initialMembers: []).wal.close()
         let opened = try open()
         #expect(opened.entries.isEmpty && opened.hardState == .initial)
     }
 
-    // MARK: a missing log
+    // MARK: a missing WAL
 
-    @Test("a database without its log is rejected at every start")
+    @Test("a database without its WAL is rejected at every startup")
     func orphan() throws {
         try makeDatabase(applied: 9)
         for _ in 0..<2 {
@@ -112,7 +112,7 @@ struct FirstStartTests {
         }
     }
 
-    @Test("a database restored from a backup gets a log")
+    @Test("a database restored from a backup gets a WAL")
     func restored() throws {
         try makeDatabase(applied: 9)
         try Bootstrap.restore(
@@ -123,7 +123,7 @@ struct FirstStartTests {
 
     // MARK: after a killed process
 
-    @Test("unsynced entries of a killed process are synced before they are used")
+    @Test("entries that a killed process did not fsync are fsynced before they are used")
     func unsyncedTail() throws {
         let opened = try create()
         let written = Entry(term: 1, index: 4, data: Bytes("x"))
@@ -134,7 +134,7 @@ struct FirstStartTests {
         #expect(try open().entries.last == written)
     }
 
-    @Test("the unsynced name of a segment is synced as well")
+    @Test("the directory entry of a segment is fsynced after a kill, too")
     func unsyncedName() throws {
         let opened = try create()
         let large = Entry(term: 1, index: 4, data: Bytes([UInt8](repeating: 1, count: 5_000)))
@@ -156,7 +156,7 @@ struct FirstStartTests {
     }
 
     @Test(
-        "unsynced database pages of a killed process are synced before they are used",
+        "database pages that a killed process did not fsync are fsynced before they are used",
         arguments: 0..<2)
     func unsyncedDatabase(syncs: Int) throws {
         try makeDatabase(applied: 5)
@@ -165,7 +165,7 @@ struct FirstStartTests {
         }
         let backend = try openDatabase()
         DatabaseRecords.setApplied(9, 1, ConfState(), in: backend)
-        // Writes before the failure remain in the system's cache.
+        // Writes before the failure remain in the page cache.
         disk.syncsBeforeFailure = syncs
         #expect(throws: BackendError.self) { try backend.commit() }
         disk.endProcess()

@@ -1,4 +1,4 @@
-//  The disk of the database is full while the log has room. Writes are rejected, so that
+//  The disk of the database is full while the WAL has room. Writes are rejected, so that
 //  uncommitted changes do not fill the memory.
 
 import EtcdBackend
@@ -58,7 +58,7 @@ struct FullDatabaseTests {
         #expect(fixture.v3.backend.pendingOperations == 0)
     }
 
-    @Test("a member stops before the writes of others fill its memory")
+    @Test("a member stops before writes through its peers fill its memory")
     func backlog() {
         let fixture = ReplicaFixture(
             disk: disk, settings: V3State.Settings(backlogBytesMax: 250_000))
@@ -76,7 +76,7 @@ struct FullDatabaseTests {
         outputs.contains { if case .event(.failed) = $0 { true } else { false } }
     }
 
-    @Test("the log and the database report a full disk independently")
+    @Test("the WAL and the database report a full disk independently")
     func independence() {
         let fixture = ReplicaFixture(disk: disk)
         let status = fixture.replica.status
@@ -117,7 +117,7 @@ struct FullDatabaseTests {
         #expect(!isRejected(fixture))
     }
 
-    @Test("a snapshot for a follower waits as well")
+    @Test("a snapshot for a follower waits for the pause after a failed commit")
     func followers() {
         let fixture = ReplicaFixture(disk: disk)
         var role = fixture.replica.makeApplyRole(v3: fixture.v3)
@@ -132,7 +132,7 @@ struct FullDatabaseTests {
         #expect(!isRejected(fixture))
     }
 
-    @Test("a snapshot for a client waits as well, and its error names the reason")
+    @Test("a snapshot for a client waits after a failed commit, and its error names the reason")
     func clients() {
         let fixture = ReplicaFixture(disk: disk)
         var role = fixture.replica.makeApplyRole(v3: fixture.v3)

@@ -1,4 +1,4 @@
-//  The order of password work, and which of it a full queue rejects.
+//  The order in which password jobs run, and which jobs a full queue rejects.
 
 import RuntimeCore
 import Simulator
@@ -32,7 +32,7 @@ struct PasswordQueueTests {
     }
 
     @Test(
-        "another host, user or connection displaces a flood, and has the second turn",
+        "a job of another host, user or connection displaces one of a flood, and runs second",
         arguments: [("b:1", "u"), ("a:1", "v"), ("a:2", "u")])
     func flood(address: String, user: String) {
         let result = run(Array(repeating: ("a:1", "u"), count: 5) + [(address, user)])
@@ -40,7 +40,7 @@ struct PasswordQueueTests {
         #expect(result.rejected == [4, 3])
     }
 
-    @Test("eight logins wait in the place of one job that retains its request")
+    @Test("eight authentications take the queue space of one job that retains its request")
     func weights() {
         let (pool, order, port) = (ManualPool(), Order(), RecordingReplyPort())
         let queue = PasswordQueue(on: pool, limit: 2)
@@ -56,7 +56,7 @@ struct PasswordQueueTests {
         #expect(port.replies.map(\.token) == [15, 14, 13, 12, 11, 10, 9, 8])
     }
 
-    @Test("many connections and users of one host have one turn together")
+    @Test("all connections and users of one host share one turn")
     func manyConnections() {
         let result = run([("a:1", "u"), ("a:2", "u"), ("a:3", "v"), ("a:4", "w"), ("b:1", "u")])
         #expect(result.served == [0, 4, 2, 3])

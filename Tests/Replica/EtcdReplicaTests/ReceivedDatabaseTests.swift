@@ -1,4 +1,4 @@
-//  A start after a received snapshot whose database has not replaced the previous one.
+//  A startup after a received snapshot whose database has not yet replaced the previous one.
 
 import EtcdBackend
 import EtcdMembership
@@ -12,7 +12,7 @@ import Testing
 @testable import EtcdReplica
 @testable import EtcdStateMachine
 
-@Suite("Received database at start", .oneAtATime)
+@Suite("Received database at startup", .oneAtATime)
 struct ReceivedDatabaseTests {
     private let disk = SimulatedDisk()
     private let directory = DataDirectory(root: "/data", walDirectory: "")
@@ -36,7 +36,7 @@ struct ReceivedDatabaseTests {
             settings: V3State.Settings(), random: RandomSource(seed: 1), willReplace: willReplace)
     }
 
-    @Test("it replaces the previous one, which is reported")
+    @Test("the received database replaces the previous one, and that is reported")
     func replaces() throws {
         var replaced: [LogIndex] = []
         let state = try open(received: true) { replaced.append($0) }
@@ -44,7 +44,7 @@ struct ReceivedDatabaseTests {
         #expect(state.appliedIndex == 9)
     }
 
-    @Test("if it is missing, the member does not start")
+    @Test("if the received database is missing, the member does not start")
     func missing() {
         #expect {
             _ = try open(received: false) { _ in Issue.record("nothing can replace it") }

@@ -83,7 +83,7 @@ struct ReceivedV2KeysTests {
         #expect(throws: V2KeysCorruption.self) { _ = try V2KeysRecords.keys(in: backend) }
     }
 
-    @Test("an empty copy in a lowered cluster is not current", arguments: [true, false])
+    @Test("an empty copy in a downgraded cluster is not current", arguments: [true, false])
     func loweredCluster(hasKeys: Bool) throws {
         let store = V2Store()
         let member = Member(id: 1, peerURLs: ["http://a:1"])
@@ -107,7 +107,7 @@ struct ReceivedV2KeysTests {
         let store = V2Store()
         try store.recover(ClusterRecords.saved(Cluster(members: [member])))
         let index = store.currentIndex
-        // From the entry that founded the cluster.
+        // The name comes from the bootstrap entry.
         member.name = "a"
         ClusterRecords.match(Cluster(members: [member]), in: store)
         #expect(store.currentIndex == index)

@@ -1,4 +1,4 @@
-//  Requests rejected before they reach the log, and the errors of timeouts.
+//  Requests rejected before they reach the Raft log, and the errors of timeouts.
 
 import EtcdMembership
 import EtcdProto
@@ -114,7 +114,7 @@ struct RequestHandlerTests {
                 == .stopped)
     }
 
-    @Test("request ids contain member and time, and are unique")
+    @Test("request IDs contain member and time, and are unique")
     func ids() throws {
         let first = RequestIDs.first(
             member: 0xABCD_1234, now: WallTime(unixNanoseconds: 5_000_000))
@@ -130,11 +130,12 @@ struct RequestHandlerTests {
     @Test(
         "an addition that would endanger the quorum is rejected",
         arguments: [
-            // A single started member can be extended.
+            // A cluster of one started member can be extended.
             ([1], [], [:], nil),
-            // One of two members is started: three would have no started majority.
+            // One of two members has started. With a third one, the started members would be no
+            // quorum.
             ([1], [2], [:], ServerError.notEnoughStartedMembers),
-            // A majority of the new cluster must have been reachable for five seconds.
+            // A quorum of the new cluster must have been reachable for five seconds.
             ([1, 2, 3], [], [2: long, 3: long], nil),
             ([1, 2, 3], [], [2: long, 3: short], .unhealthyCluster),
             ([1, 2, 3], [], [2: long], .unhealthyCluster),
@@ -154,7 +155,7 @@ struct RequestHandlerTests {
         #expect(
             rejection(fixture.handler.cluster.addMember(new, address: fixture.address()))
                 == expected)
-        // The members need not be started to add a learner, but connected.
+        // To add a learner, the members must be connected, but need not have started.
         let learner = Member(id: 98, peerURLs: ["http://learner:1"], isLearner: true)
         #expect(
             rejection(fixture.handler.cluster.addMember(learner, address: fixture.address()))

@@ -126,7 +126,7 @@ struct SpaceTests {
         member.request(.alarm(AlarmRequest(action: .deactivate, memberID: 1, alarm: .corrupt)))
         member.request(.alarm(AlarmRequest(action: .deactivate, memberID: 1, alarm: .nospace)))
         member.request(.alarm(AlarmRequest(action: .deactivate, memberID: 2, alarm: .nospace)))
-        // The next one is its own again.
+        // The member raises the next alarm itself again.
         member.fill()
         member.compact()
         member.advance(seconds: 10)

@@ -1,5 +1,5 @@
-//  Starts from files that do not fit together, and from those of etcd 3.8, which has no snapshot
-//  files.
+//  Startups from files that do not match each other, and from the files of etcd 3.8, which has no
+//  snapshot files.
 
 import EtcdBackend
 import EtcdLease
@@ -16,7 +16,7 @@ import Testing
 @testable import EtcdReplica
 @testable import EtcdStateMachine
 
-@Suite("What a start checks", .oneAtATime)
+@Suite("Checks at startup", .oneAtATime)
 struct StartPlanTests {
     private let disk = SimulatedDisk()
     private let directory = DataDirectory(root: "/data", walDirectory: "")
@@ -24,9 +24,9 @@ struct StartPlanTests {
     private let first = Member(id: 1, peerURLs: ["http://a:1"])
     private let second = Member(id: 2, peerURLs: ["http://b:1"])
 
-    /// Writes a log of 30 entries in several segments; entry 25 adds the second member. It records
-    /// a snapshot at 20, and has leftovers that a start removes.
-    private func makeLog(hasSnapshotFile: Bool = true) throws {
+    /// Writes a WAL of 30 entries in several segments; entry 25 adds the second member. The WAL
+    /// records a snapshot at 20, and has leftover files that a startup deletes.
+    private func makeWAL(hasSnapshotFile: Bool = true) throws {
         let opened = try Bootstrap.create(
             directory, in: disk, localID: 1, clusterID: 7, initialMembers: [first],
             segmentBytes: 4_096)
@@ -92,9 +92,11 @@ struct StartPlanTests {
         #expect(try files() == before)
     }
 
-    @Test("a database between the snapshot and the end of the log fits", arguments: [20, 24, 30])
+    @Test(
+        "a database between the snapshot and the end of the WAL is accepted",
+        arguments: [20, 24, 30])
     func fits(applied: UInt64) throws {
-        try makeLog()
+        try makeWAL()
         try makeDatabase(applied: LogIndex(applied))
         #expect(try open().entries.count == 10)
         #expect(disk["\(directory.wal)/0.tmp"] == nil)
@@ -102,7 +104,7 @@ struct StartPlanTests {
 
     @Test("entries that the database has applied count as committed")
     func lostCommitIndex() throws {
-        try makeLog()
+        try makeWAL()
         try makeDatabase(applied: 30)
         let opened = try open()
         try opened.wal.append(entries: [Entry(term: 2, index: 31)], hardState: nil, mustSync: true)
@@ -111,9 +113,9 @@ struct StartPlanTests {
         #expect(try open().hardState.commit == 31)
     }
 
-    @Test("a log without its last segment ends before the database")
+    @Test("a WAL without its last segment ends before the database")
     func lastSegment() throws {
-        try makeLog()
+        try makeWAL()
         try makeDatabase(applied: 30)
         disk[try #require(try segments().last)] = nil
         try expectRejection(
@@ -122,7 +124,7 @@ struct StartPlanTests {
 
     @Test("a repair knows the member and its cluster, although the last segment has only zeros")
     func blankLastSegment() throws {
-        try makeLog()
+        try makeWAL()
         try makeDatabase(applied: 30)
         let last = try #require(try segments().last)
         disk[last] = disk[last]?.map { _ in 0 }
@@ -132,9 +134,9 @@ struct StartPlanTests {
         #expect(origin.localID == 1 && origin.clusterID == 7)
     }
 
-    @Test("a torn end is not removed if the database has applied it")
+    @Test("a torn WAL tail is not truncated if the database has applied it")
     func appliedTear() throws {
-        try makeLog()
+        try makeWAL()
         try makeDatabase(applied: 30)
         let path = try #require(try segments().last)
         let content = try #require(disk[path])
@@ -145,7 +147,7 @@ struct StartPlanTests {
 
     @Test("a database from before the snapshot is rejected")
     func older() throws {
-        try makeLog()
+        try makeWAL()
         try makeDatabase(applied: 19)
         try expectRejection(
             "holds entries up to 19, but the newest snapshot is at 20", advice: rebuild)
@@ -157,7 +159,7 @@ struct StartPlanTests {
         "files that do not fit together count as intact only if they pass their checksums",
         arguments: Flip.allCases, [true, false])
     func mismatchBesideCorruption(flip: Flip, isOlder: Bool) throws {
-        try makeLog()
+        try makeWAL()
         try makeDatabase(applied: isOlder ? 19 : 22, term: isOlder ? 2 : 3)
         func change(_ path: String?, at offset: ([UInt8]) -> Int?) throws {
             let path = try #require(path)
@@ -192,10 +194,10 @@ struct StartPlanTests {
     }
 
     @Test(
-        "a missing or empty database is rebuilt only from a whole log without snapshot files",
+        "a missing or empty database is rebuilt only from a complete WAL without snapshot files",
         arguments: [false, true], [false, true])
     func missing(isEmpty: Bool, hasSnapshotFile: Bool) throws {
-        try makeLog(hasSnapshotFile: hasSnapshotFile)
+        try makeWAL(hasSnapshotFile: hasSnapshotFile)
         if isEmpty { try disk.write([], to: directory.database) }
         if hasSnapshotFile {
             try expectRejection("of the backend is missing", advice: rebuild)
@@ -208,9 +210,9 @@ struct StartPlanTests {
         try expectRejection("of the backend is missing", advice: "cp BACKUP")
     }
 
-    @Test("a restore applies the entries of a damaged log up to the first lost one that it needs")
+    @Test("a restore applies a corrupted WAL up to the first lost entry that it needs")
     func readable() throws {
-        try makeLog()
+        try makeWAL()
         let path = try #require(try segments().dropLast().last)
         var content = try #require(disk[path])
         let end = try #require(content.lastIndex(of: 1))
@@ -232,14 +234,14 @@ struct StartPlanTests {
 
     @Test("the database of another cluster is rejected")
     func otherMembers() throws {
-        try makeLog()
+        try makeWAL()
         try makeDatabase(applied: 22, members: [Member(id: 9, peerURLs: ["http://z:1"])])
         try expectRejection("none of its members appears in the WAL", advice: rebuild)
     }
 
-    @Test("a database with another history is rejected, unless etcd 3.4 has left its term behind")
+    @Test("a database with another lineage is rejected, unless etcd 3.4 has left its term behind")
     func otherTerm() throws {
-        try makeLog()
+        try makeWAL()
         try makeDatabase(applied: 22, term: 3)
         try expectRejection("that entry has term 3 there, and 2 in the WAL", advice: rebuild)
         try makeDatabase(applied: 22, term: 3, version: "3.4.0")
@@ -248,22 +250,22 @@ struct StartPlanTests {
 
     // MARK: etcd 3.8
 
-    @Test("without a snapshot file, a complete log is replayed")
+    @Test("without a snapshot file, a complete WAL is replayed")
     func wholeWAL() throws {
-        try makeLog(hasSnapshotFile: false)
+        try makeWAL(hasSnapshotFile: false)
         try makeDatabase(applied: 22)
         let opened = try open()
         #expect(opened.snapshot == nil && opened.entries.count == 30)
     }
 
     @Test(
-        "otherwise the membership comes from the database, as of its last change",
+        "with neither snapshot file nor complete WAL, the membership comes from the database",
         arguments: [(22, 20, 1), (25, 25, 2), (29, 25, 2)] as [(UInt64, UInt64, Int)])
     func rebuilt(applied: UInt64, start: UInt64, count: Int) throws {
-        try makeLog(hasSnapshotFile: false)
+        try makeWAL(hasSnapshotFile: false)
         try makeDatabase(applied: LogIndex(applied))
         disk[try segments()[0]] = nil
-        // The second start reads the file that the first one has saved.
+        // The second startup reads the file that the first one has saved.
         for isFirst in [true, false] {
             #expect(try StartPlan(directory, in: disk).isSnapshotRebuilt == isFirst)
             let opened = try open()
@@ -276,9 +278,9 @@ struct StartPlanTests {
         }
     }
 
-    @Test("below cluster version 3.6, the file is needed for its v2 keys")
+    @Test("below cluster version 3.6, the snapshot file is needed for its v2 keys")
     func olderCluster() throws {
-        try makeLog(hasSnapshotFile: false)
+        try makeWAL(hasSnapshotFile: false)
         try makeDatabase(applied: 22, version: "3.5.0")
         disk[try segments()[0]] = nil
         try expectRejection(

@@ -45,7 +45,7 @@ struct TimelineTests {
         }
     }
 
-    @Test("a clock that is set discards the times", arguments: [-60, 60] as [Int64])
+    @Test("setting the clock discards the times", arguments: [-60, 60] as [Int64])
     func step(error: Int64) throws {
         let timeline = open()
         for second: Int64 in 100...104 { try observe(timeline, second, second: second) }
@@ -55,7 +55,8 @@ struct TimelineTests {
         #expect(open().latest?.revision == 105)
     }
 
-    @Test("a start with an earlier time or revision discards the times", arguments: [true, false])
+    @Test(
+        "a startup with an earlier time or revision discards the times", arguments: [true, false])
     func back(isClock: Bool) throws {
         let first = open()
         for second: Int64 in 100...104 { try observe(first, second, second: second) }
@@ -83,7 +84,7 @@ struct TimelineTests {
         #expect(open().time(of: 2) == 301_000)
     }
 
-    @Test("a save that has failed is repeated only after a while")
+    @Test("a failed save is retried only after a delay")
     func retry() {
         let timeline = Timeline(path: "/missing/times", in: disk)
         #expect(throws: FileError.self) { try observe(timeline, 1, second: 1) }
@@ -91,7 +92,7 @@ struct TimelineTests {
         #expect(wantsSave(timeline, 240, second: 241))
     }
 
-    @Test("the file is bounded, and is read up to its first damage")
+    @Test("the file is bounded, and is read up to its first corruption")
     func file() throws {
         let timeline = open(marksMax: 8)
         for second: Int64 in 100...119 { try observe(timeline, second, second: second) }

@@ -97,7 +97,7 @@ struct V2KeysCopyTests {
     }
 
     @Test(
-        "before 3.6, the record that a restore by etcd has left counts for nothing",
+        "before 3.6, the record that a restore by etcd has left is ignored",
         arguments: [LogIndex(2), 100])
     func restoredByEtcd(applied: LogIndex) throws {
         let (disk, record, _) = try restoredDisk(version: "3.5.0")
@@ -114,7 +114,7 @@ struct V2KeysCopyTests {
         #expect(state.peek(Bytes("/0/members/8/raftAttributes")) != nil)
     }
 
-    @Test("the log of a copied database contains its last v2 requests")
+    @Test("the Raft log of a copied database contains its last v2 requests")
     func copiedDatabase() throws {
         let disk = SimulatedDisk()
         let opened = try Bootstrap.create(
@@ -187,7 +187,7 @@ struct V2KeysCopyTests {
         #expect(try check([2: stored, 3: stored], suspended: true, leads: false).isEmpty)
     }
 
-    @Test("the log gets no entry for v2 keys that are not in use")
+    @Test("the Raft log gets no entry for v2 keys that are not in use")
     func unused() throws {
         func entries(_ peers: [MemberID: PeerV2Keys], isCurrent: Bool, servesV2: Bool) throws -> Int
         {
@@ -206,7 +206,7 @@ struct V2KeysCopyTests {
         #expect(try entries([2: empty, 3: used], isCurrent: false, servesV2: false) == 1)
     }
 
-    @Test("the member with the best copy leads before it is sent to all")
+    @Test("the member with the best copy becomes the leader before its copy is sent to all")
     func best() throws {
         let peers: [MemberID: PeerV2Keys] = [
             2: .stored(lastChange: 9, isCurrent: false), 3: .stored(lastChange: 4, isCurrent: true),
@@ -231,9 +231,9 @@ struct V2KeysCopyTests {
         #expect(targets == [3] && fixture.apply.messages.isEmpty)
     }
 
-    // MARK: closed log
+    // MARK: closed Raft log
 
-    @Test("a snapshot closes the log behind bare requests when the cluster version reaches 3.6")
+    @Test("a snapshot closes the Raft log behind bare requests at cluster version 3.6")
     func closedLog() throws {
         var member = V2Member()
         var outputs = member.apply([.v2(put, at: 1), .v3(.clusterVersionSet("3.5.0"), at: 2)])
@@ -253,7 +253,7 @@ struct V2KeysCopyTests {
         #expect(closedLogs(member.apply([.v2(put, at: 6)])) == [6])
     }
 
-    @Test("after a downgrade to 3.5, the log is closed behind the entries that etcd ignores")
+    @Test("after a downgrade to 3.5, the Raft log is closed behind the entries that etcd ignores")
     func closedLogOfOlderCluster() {
         var member = V2Member()
         member.apply(.version37, .put("a", "1"), .put("a", "2"))
@@ -266,7 +266,7 @@ struct V2KeysCopyTests {
         outputs.compactMap { if case .consensus(.closeLog(let index)) = $0 { index } else { nil } }
     }
 
-    @Test("a start without a snapshot replays the v2 keys, also after a downgrade has begun")
+    @Test("a startup without a snapshot replays the v2 keys, also after a downgrade has begun")
     func replayAfterDowngrade() {
         var member = V2Member()
         let downgrade = DowngradeInfoSetRequest(enabled: true, ver: "3.6.0")

@@ -52,7 +52,7 @@ struct V2KeysTests {
         #expect(try proposals(run(&member.role, at: 1_000)) == forms)
     }
 
-    @Test("expired keys are removed by an entry that etcd ignores")
+    @Test("expired keys are deleted by an entry that etcd ignores")
     func expiration() throws {
         var member = V2Member()
         member.apply(.version37)
@@ -112,7 +112,7 @@ struct V2KeysTests {
         #expect(member.value("a") == "1")
     }
 
-    @Test("keys of another log are kept, but not current")
+    @Test("keys of another Raft log are kept, but not current")
     func otherLog() {
         var member = V2Member()
         member.apply(.version37, .put("a", "1"), .put("b", "1"))
@@ -124,8 +124,8 @@ struct V2KeysTests {
         #expect(member.value("a") == nil)
     }
 
-    @Test("a damaged record is not used, and the log replaces it")
-    func damage() throws {
+    @Test("a corrupted record is not used, and the Raft log replaces it")
+    func corruptedRecord() throws {
         var member = V2Member()
         member.apply(.version37, .put("a", String(repeating: "x", count: 200_000)), .put("b", "2"))
         let content = member.content

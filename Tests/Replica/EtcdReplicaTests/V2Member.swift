@@ -1,4 +1,4 @@
-//  One member with v2 keys, for tests that write its log.
+//  One member with v2 keys, for tests that write its Raft log.
 
 import EtcdBackend
 import EtcdMembership
@@ -15,7 +15,7 @@ import Testing
 @testable import EtcdRequests
 @testable import EtcdStateMachine
 
-/// One member whose log the test writes.
+/// One member whose Raft log the test writes.
 struct V2Member {
     let fixture: ReplicaFixture
     var role: ApplyRole
@@ -65,7 +65,7 @@ struct V2Member {
         fixture.replica.status.publish(term: term, committed: LogIndex(UInt64(log.count)))
     }
 
-    /// Stops the member, and starts it again with another log if one is given.
+    /// Stops the member, and starts it again with another Raft log if one is given.
     mutating func restart(log: [Entry]? = nil) {
         send(.stop)
         var next = V2Member(on: fixture.disk)
@@ -96,7 +96,7 @@ extension InternalRaftRequest.Kind {
         .request(V2Request(method: .post, path: Bytes("/1/queue"))))
 }
 
-/// Names the content of a log entry.
+/// Names the content of a Raft log entry.
 func payload(_ data: Bytes) throws -> String {
     switch try EntryPayload.decode(data) {
     case .v2: "bare"

@@ -200,7 +200,7 @@ struct DowngradeRequestTests {
             fixture.replica.handler.versions.changesDowngrade(DowngradeRequest(action: .cancel)))
     }
 
-    @Test("the end of no downgrade is an error in release 3.5 only")
+    @Test("cancelling a downgrade that is not in progress is an error only in release 3.5")
     func needlessEnd() {
         let new = VersionFixture()
         #expect(new.check(.cancel) == .success("3.7"))

@@ -20,7 +20,8 @@ import Testing
 
 /// Gives a procedure the hashes of the test, and records its queries.
 struct ScriptedHashes {
-    /// Each is returned after ten seconds, the last one repeatedly; none for an error.
+    /// The local hashes. Each takes ten seconds, and the last one repeats. An empty list causes an
+    /// error.
     var own: [HashKVResponse]
     /// The responses of peers; missing ones are errors.
     let others: [MemberID: HashKVResponse]
@@ -111,7 +112,8 @@ struct CorruptionCheckerTests {
         ([:], false, "initial corruption check incomplete"),
     ]
 
-    @Test("the start compares its hash with that of each known member", arguments: starts)
+    @Test(
+        "at startup, a member compares its hash with that of each known member", arguments: starts)
     func start(others: [MemberID: HashKVResponse], isRejected: Bool, text: String) throws {
         var hashes = ScriptedHashes(own: [Self.hash(7)], others: others)
         switch try #require(checkAtStart(&hashes, among: cluster)) {
@@ -132,7 +134,7 @@ struct CorruptionCheckerTests {
         #expect(log.count(containing: "initial corruption check incomplete") == 1)
     }
 
-    @Test("without a local hash the start fails, and periodic checks log the reason")
+    @Test("without a local hash the startup fails, and periodic checks log the reason")
     func noOwnHash() {
         var hashes = ScriptedHashes(own: [], others: [2: Self.hash(7)])
         let outcome = checkAtStart(&hashes, among: cluster)
@@ -159,7 +161,7 @@ struct CorruptionCheckerTests {
         #expect(check(&hashes, among: cluster) == alarms)
     }
 
-    @Test("a peer may have the equivalent hash, but no third one", arguments: [8, 9] as [UInt32])
+    @Test("a peer may report the equivalent hash, but no other", arguments: [8, 9] as [UInt32])
     func equivalent(hash: UInt32) {
         let same = HashKVResponse(header: ResponseHeader(revision: 5), hash: 7, compactRevision: 2)
         var (own, other) = (same, same)
@@ -169,7 +171,7 @@ struct CorruptionCheckerTests {
         #expect(check(&hashes, among: cluster) == (hash == 8 ? [] : [3]))
     }
 
-    @Test("a peer may be as far as the leader's second hash, whose revision must keep its hash")
+    @Test("a peer may be ahead up to the leader's second hash, and a revision keeps its hash")
     func secondHash() {
         let others: [MemberID: HashKVResponse] = [2: Self.hash(7), 3: Self.hash(7, at: 6)]
         var hashes = ScriptedHashes(own: [Self.hash(7), Self.hash(9, at: 6)], others: others)
@@ -190,7 +192,7 @@ struct CorruptionCheckerTests {
         }
     }
 
-    @Test("learners that are copies of a damaged leader do not outvote the followers")
+    @Test("learners that are copies of a corrupted leader do not outvote the followers")
     func learners() {
         var learners = [4, 5].map { Member(id: MemberID($0), peerURLs: ["http://\($0):1"]) }
         for place in learners.indices { learners[place].isLearner = true }
@@ -214,7 +216,7 @@ struct CorruptionCheckerTests {
         return fixture.replica.status.differingMembers
     }
 
-    @Test("different keys are reported until they agree again, and are never taken for damage")
+    @Test("a data inconsistency is reported until it ends, and never counts as corruption")
     func outvoted() {
         func round(_ others: [MemberID: UInt32], compacted: Int64 = -1, own: Int64 = -1)
             -> ScriptedHashes
@@ -231,7 +233,7 @@ struct CorruptionCheckerTests {
         #expect(differing([round([2: 7, 3: 8]), round([2: 7])]) == [3])
         #expect(differing([round([2: 8])]) == [1, 2])
         #expect(differing([round([2: 8, 3: 9])]) == [1, 2, 3])
-        // Restored peers have had its keys, and more that no entry has written.
+        // The restored peers had this member's keys, and further keys that no entry has written.
         let later = Self.hash(7, compacted: -1, at: 9)
         let unrestored = ScriptedHashes(own: lost.own, others: [2: later, 3: later])
         #expect(differing([unrestored]) == [1])
@@ -245,7 +247,7 @@ struct CorruptionCheckerTests {
     }
 
     // With etcd, the wrong value stays on one member and the right one on the other.
-    @Test("a copy of a database is no second witness until a comparison has confirmed it")
+    @Test("a copied database counts for the majority only after a comparison has confirmed it")
     func copy() throws {
         var copied = Self.hash(8, compacted: -1, at: 1)
         let source = copied
@@ -306,7 +308,7 @@ struct CorruptionCheckerTests {
         #expect(log.count(containing: "agree with those of the majority") == 2)
     }
 
-    // A member of etcd begins no comparison when it starts.
+    // An etcd member begins no comparison when it starts.
     @Test("a peer that was down is compared when it connects")
     func latePeer() {
         let connectivity = SimulatedConnectivity()
@@ -324,7 +326,7 @@ struct CorruptionCheckerTests {
         #expect(late.requested == [2, 3] && fixture.replica.status.differingMembers == [3])
     }
 
-    @Test("other users, leases or v2 keys are logged, and are no damage")
+    @Test("differences in users, leases or v2 keys are logged, and do not count as corruption")
     func otherParts() {
         func hash(users: UInt32?) -> HashKVResponse {
             var hash = Self.hash(7, at: 1)
@@ -332,7 +334,7 @@ struct CorruptionCheckerTests {
             hash.parts["users"] = users
             return hash
         }
-        // etcd tells no parts.
+        // etcd reports no hashes for these parts.
         let equal = ScriptedHashes(
             own: [hash(users: 1)], others: [2: hash(users: 1), 3: hash(users: nil)])
         #expect(differing([equal]).isEmpty && log.count(containing: "beside the v3 keys") == 0)

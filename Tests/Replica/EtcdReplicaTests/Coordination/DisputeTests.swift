@@ -1,4 +1,5 @@
-//  Requests on which releases of etcd disagree: their proposal, apply, and the comparison.
+//  Disputed requests are those that releases of etcd apply differently. These tests cover how they
+//  are proposed and applied, and the comparison that follows.
 
 import EtcdAuth
 import EtcdMVCC
@@ -16,7 +17,7 @@ import Testing
 
 private typealias Kind = InternalRaftRequest.Kind
 
-/// A follower beside two members of etcd. The user `u` may use the keys from `a` to `c`, and write
+/// A follower beside two etcd members. The user `u` may use the keys from `a` to `c`, and write
 /// `w`. Lease 7 has the key `z`.
 private struct MixedMember {
     let fixture: ReplicaFixture
@@ -221,7 +222,7 @@ private struct DisputeTests {
 
     /// Lets a member that has just compared apply `kind`, and returns the next results.
     ///
-    /// - Parameter ahead: how far the revisions of both peers are ahead; `nil` if they tell none.
+    /// - Parameter ahead: how far the revisions of both peers are ahead; `nil` if they report none.
     private func compare(
         after kind: Kind, by user: String, ahead: (keys: Int64, auth: UInt64)?,
         beside release: String = "3.4.23"
@@ -252,7 +253,7 @@ private struct DisputeTests {
         return "differing \(handler.status.differingMembers), unverified \(unverified)"
     }
 
-    @Test("a disputed entry begins a comparison, which needs evidence to end in silence")
+    @Test("a disputed entry starts a comparison, which reports peers that it cannot verify")
     func comparison() {
         let (equal, differs) = ("differing [], unverified []", "differing [1], unverified []")
         let unknown = "differing [], unverified [2, 3]"

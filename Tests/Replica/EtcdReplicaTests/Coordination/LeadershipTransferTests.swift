@@ -31,7 +31,7 @@ struct LeadershipTransferTests {
         return (bench, fixture, inputs.contains { if case .stopping = $0 { true } else { false } })
     }
 
-    @Test("another voter takes over, and followers get time to learn it")
+    @Test("another voter becomes the leader, and the followers get time to learn that")
     func transfers() {
         let (bench, fixture, isAnnounced) = start(connected: [2: 30, 3: 20, 4: 10])
         #expect(isAnnounced)

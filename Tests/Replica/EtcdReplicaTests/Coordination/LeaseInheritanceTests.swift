@@ -1,4 +1,5 @@
-//  A new leader that asks its predecessor for the times of leases, and a former one that is asked.
+//  A new leader asks its predecessor for the remaining TTLs of the leases. These tests cover both
+//  sides.
 
 import EtcdLease
 import EtcdMembership
@@ -41,7 +42,7 @@ struct LeaseInheritanceTests {
         return bench
     }
 
-    @Test("the times are fetched again after a failure, and shorten the lease")
+    @Test("the request for the remaining TTLs is retried, and its response shortens the lease")
     func inherits() {
         let bench = begin(after: 4)
         bench.respond(.failed(.timeout))
@@ -52,17 +53,18 @@ struct LeaseInheritanceTests {
     }
 
     @Test(
-        "nobody is asked unless the term has begun by a transfer", arguments: [nil, 3] as [Term?])
+        "a leader asks for the remaining TTLs only after a leadership transfer",
+        arguments: [nil, 3] as [Term?])
     func noTransfer(term: Term?) { #expect(begin(after: term).sent.isEmpty) }
 
-    @Test("a lease that is about to end gets three election timeouts")
+    @Test("a lease that is about to expire gets three election timeouts")
     func grace() {
         let times = LeaseTimes(appliedIndex: 1, leases: [.init(lease: 7, milliseconds: 1)])
         begin(after: 4).respond(.leaseTimes(times))
         #expect(ttl == 3)
     }
 
-    @Test("after three failures the lease keeps its full TTL, even if the times still come")
+    @Test("after three failures the lease keeps its full TTL, even if a late response arrives")
     func givesUp() {
         let bench = begin(after: 4)
         for _ in 0..<3 {
@@ -74,13 +76,13 @@ struct LeaseInheritanceTests {
         #expect(ttl == 60)
     }
 
-    @Test("a member hands nothing over while it is in the term")
+    @Test("a member hands over no TTLs of a term that it is still in")
     func stillLeads() {
         #expect(fixture.handler.leases.handOver(LeaseTimesRequest(term: 5)) == nil)
         #expect(fixture.v3.lessor.isPrimary)
     }
 
-    @Test("after two quick transfers, a member passes on only the times that it has inherited")
+    @Test("after two quick transfers, a member passes on only the TTLs that it has inherited")
     func twoTransfers() {
         let bench = begin(after: 4)
         status.publish(term: 6, committed: 0)
@@ -90,7 +92,7 @@ struct LeaseInheritanceTests {
         #expect(fixture.handler.leases.handOver(request)?.leases.map(\.milliseconds) == [20_000])
     }
 
-    @Test("a member that gives up a term in order to stop hands no times over", arguments: [4, 5])
+    @Test("a leader that steps down in order to stop hands over no TTLs", arguments: [4, 5])
     func parting(term: UInt64) {
         status.publish(partingTerm: Term(term))
         status.publish(term: 6, committed: 0)

@@ -46,7 +46,7 @@ struct LeaseQueryTests {
         fixture.consensus.takeAll().count { if case .readBarrier = $0 { true } else { false } }
     }
 
-    /// Makes the next renewal wait for a checkpoint.
+    /// Makes the next keep-alive wait for a checkpoint.
     private func checkpoint() {
         tickOnTime()
         fixture.v3.lessor.checkpoint(
@@ -78,7 +78,7 @@ struct LeaseQueryTests {
         #expect(bench.ttl == .success(10))
     }
 
-    @Test("a timeout is no confirmation", arguments: requests)
+    @Test("a timeout does not confirm the leadership", arguments: requests)
     func unconfirmed(request: LeaseQuery.Request) {
         let (ofClient, ofPeer) = (start(request), start(request, from: .peer))
         ofPeer.advance(milliseconds: 999)
@@ -90,7 +90,7 @@ struct LeaseQueryTests {
         #expect(fixture.replica.registry.count == 0)
     }
 
-    @Test("a barrier that fails is no confirmation", arguments: requests)
+    @Test("a failed barrier does not confirm the leadership", arguments: requests)
     func failedBarrier(request: LeaseQuery.Request) {
         let (ofClient, ofPeer) = (start(request), start(request, from: .peer))
         ofPeer.reply(.failed(.leaderChanged))
@@ -120,7 +120,7 @@ struct LeaseQueryTests {
         #expect(bench.ttl == .failure(.leaseNotFound))
     }
 
-    @Test("the renewal of an expired lease waits for its revocation")
+    @Test("a keep-alive for an expired lease waits for its revocation")
     func expired() {
         status.publish(leadsUndisputed: true)
         let later = now.advanced(byMilliseconds: 10_000)
@@ -133,7 +133,9 @@ struct LeaseQueryTests {
         #expect(bench.ttl == .failure(.leaseNotFound))
     }
 
-    @Test("that wait ends if the revocation is slow", arguments: origins)
+    @Test(
+        "a keep-alive for an expired lease stops waiting if the revocation is slow",
+        arguments: origins)
     func revocationStalls(origin: LeaseQuery.Origin) throws {
         let clock = try #require(fixture.replica.clock as? ManualClock)
         status.publish(leadsUntil: Instant(nanoseconds: .max))
@@ -143,7 +145,7 @@ struct LeaseQueryTests {
         #expect(start(.renew(5), from: origin).ttl == .failure(.leaseNotFound))
     }
 
-    @Test("a request for the TTL waits for the times of the predecessor, and a renewal does not")
+    @Test("a TTL request waits for the TTLs of the previous leader, and a keep-alive does not")
     func predecessor() {
         tickOnTime()
         status.predecessor = Predecessor(member: 2, term: 0)
@@ -154,8 +156,8 @@ struct LeaseQueryTests {
         #expect(bench.ttl == .success(10))
     }
 
-    @Test("that wait ends after an election timeout")
-    func silentPredecessor() throws {
+    @Test("a TTL request waits at most an election timeout for the previous leader")
+    func unreachablePredecessor() throws {
         status.publish(leadsUntil: Instant(nanoseconds: .max))
         status.predecessor = Predecessor(member: 2, term: 0)
         try #require(fixture.replica.clock as? ManualClock).advance(milliseconds: 1_000)
@@ -187,7 +189,8 @@ struct LeaseQueryTests {
         #expect(fixture.consensus.messages.isEmpty && fixture.apply.messages.isEmpty)
     }
 
-    @Test("a renewal does not wait for its barrier once the ticks are on time", arguments: origins)
+    @Test(
+        "a keep-alive does not wait for its barrier once the ticks are on time", arguments: origins)
     func trustReturns(origin: LeaseQuery.Origin) {
         let bench = start(.renew(5), from: origin)
         bench.advance(milliseconds: 500)
@@ -197,7 +200,8 @@ struct LeaseQueryTests {
         #expect(bench.ttl == .success(10))
     }
 
-    @Test("a revocation that followers may have applied comes first", arguments: requests)
+    @Test(
+        "a keep-alive waits for a revocation that followers may have applied", arguments: requests)
     func revoked(request: LeaseQuery.Request) {
         tickOnTime()
         lag(revoking: 5)
@@ -205,7 +209,7 @@ struct LeaseQueryTests {
         let bench = start(request)
         bench.advance(milliseconds: 500)
         #expect(bench.ttl == nil)
-        // The leader gives way because of its disk.
+        // The leader hands over because of its disk.
         fixture.follow(2)
         bench.advance(milliseconds: 50)
         #expect(bench.leaders == ["http://2:1"])
@@ -247,7 +251,7 @@ struct LeaseQueryTests {
         #expect(patient.ttl == .success(10))
     }
 
-    @Test("a renewal that has to wait extends its lease", arguments: origins)
+    @Test("a keep-alive that has to wait extends its lease", arguments: origins)
     func extended(origin: LeaseQuery.Origin) throws {
         let clock = try #require(fixture.replica.clock as? ManualClock)
         clock.advance(milliseconds: 900)
@@ -258,7 +262,7 @@ struct LeaseQueryTests {
 
     // MARK: checkpoints
 
-    @Test("a renewal after a checkpoint waits until it is recorded", arguments: origins)
+    @Test("a keep-alive after a checkpoint waits until it is recorded", arguments: origins)
     func recorded(origin: LeaseQuery.Origin) throws {
         checkpoint()
         let bench = start(.renew(5), from: origin)
@@ -277,7 +281,7 @@ struct LeaseQueryTests {
         #expect(bench.ttl == .success(10))
     }
 
-    @Test("a renewal fails if its checkpoint is not applied in time", arguments: origins)
+    @Test("a keep-alive fails if its checkpoint is not applied in time", arguments: origins)
     func unrecorded(origin: LeaseQuery.Origin) {
         checkpoint()
         let bench = start(.renew(5), from: origin)
@@ -324,7 +328,7 @@ struct LeaseQueryTests {
         #expect(bench.ttl == .success(9))
     }
 
-    @Test("an attempt on a dead connection is soon repeated, and then gets more time")
+    @Test("a request on a dead connection is retried soon, with a longer timeout")
     func deadConnection() {
         fixture.follow(2)
         let bench = start(.renew(5))

@@ -59,7 +59,7 @@ final class ProcedureBench<Body: CoordinatedProcedure> {
 }
 
 extension Member {
-    /// Returns the voters with the ids from 1 to `count`.
+    /// Returns the voters with the IDs from 1 to `count`.
     static func voters(_ count: UInt64) -> [Member] {
         (1...count).map { Member(id: MemberID($0), peerURLs: ["http://\($0):1"]) }
     }

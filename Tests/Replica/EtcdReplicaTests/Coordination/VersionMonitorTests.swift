@@ -35,7 +35,9 @@ struct VersionMonitorTests {
         return lines.map { $0["to"] }
     }
 
-    @Test("the leader proposes the lowest version, unless it holds one", arguments: [false, true])
+    @Test(
+        "the leader proposes the lowest version of all members, unless the version is held",
+        arguments: [false, true])
     func lowest(holdsVersion: Bool) {
         let bench = start(version: "3.5.0", holdsVersion: holdsVersion)
         bench.respond(.version(.etcd37))
@@ -44,7 +46,7 @@ struct VersionMonitorTests {
     }
 
     @Test("a member that does not respond prevents a change until the next period")
-    func silent() {
+    func unreachableMember() {
         let bench = start(version: "3.5.0")
         bench.respond(.version(.etcd37))
         bench.respond(.failed(.timeout))

@@ -1,4 +1,4 @@
-//  The identity of a history: who shares it, who does not, and when it is unknown.
+//  The lineage ID: which members share it, and when it is unknown.
 
 import EtcdBackend
 import EtcdBackupPolicy
@@ -15,11 +15,11 @@ import Testing
 @testable import EtcdRequests
 @testable import EtcdStateMachine
 
-@Suite("Histories", .oneAtATime)
+@Suite("Lineages", .oneAtATime)
 struct LineageTests {
     private let directory = RunningMember.directory
 
-    /// Returns the identity that a start reports before any role runs.
+    /// Returns the lineage ID that a member reports at startup, before any role runs.
     private func lineage(on disk: SimulatedDisk) throws -> LineageID {
         defer { disk.endProcess() }
         return try RunningMember(on: disk).replica.v3.lineageID
@@ -35,17 +35,17 @@ struct LineageTests {
         return disk
     }
 
-    @Test("a cluster that is formed again with the same ids has another history")
-    func formedAgain() throws {
+    @Test("a cluster that is bootstrapped again with the same IDs has another lineage")
+    func bootstrappedAgain() throws {
         let real = try lineage(on: .ofStoppedMember(keys: 30, snapshotCount: 10))
         let empty = try lineage(on: .ofStoppedMember(keys: 1, at: 60))
         #expect(real.differs(from: empty))
-        // A founder that starts late fits both.
+        // An initial member that starts late matches both lineages.
         let founder = try lineage(on: SimulatedDisk())
         #expect(!founder.differs(from: real) && !founder.differs(from: empty))
     }
 
-    @Test("a power failure and the loss of the database do not change it")
+    @Test("a power failure and the loss of the database do not change the lineage")
     func survives() throws {
         let disk = SimulatedDisk()
         let member = try RunningMember(on: disk)
@@ -57,8 +57,8 @@ struct LineageTests {
         #expect(try lineage(on: disk) == own)
     }
 
-    // With etcd, the two logs match by their terms, and the members mix their entries.
-    @Test("a copy that is put back and goes on has another history, although its terms are equal")
+    // With etcd, the two Raft logs match by their terms, and the members mix their entries.
+    @Test("a member that continues from an old copy has another lineage, despite equal terms")
     func putBack() throws {
         let original = try SimulatedDisk.ofStoppedMember(keys: 3)
         let (older, forked) = (SimulatedDisk(copying: original), SimulatedDisk(copying: original))
@@ -74,7 +74,7 @@ struct LineageTests {
         #expect(try !lineage(on: older).differs(from: own) && LineageID(text: own.text) == own)
     }
 
-    @Test("members share it only if they are restored from the same state")
+    @Test("restored members share a lineage only if they are restored from the same state")
     func restores() throws {
         let backup = try SimulatedDisk.ofStoppedMember(keys: 30)
         let own = try lineage(on: restored(from: backup))
@@ -89,7 +89,7 @@ struct LineageTests {
         }
     }
 
-    @Test("each restore of one backup begins another history, and another line of backups")
+    @Test("each restore of a backup begins another lineage, and another backup line")
     func restoredTwice() throws {
         let backup = try SimulatedDisk.ofStoppedMember(keys: 3)
         let members = try [60, 120].map { try RunningMember(on: restored(from: backup), at: $0) }
@@ -102,7 +102,7 @@ struct LineageTests {
     }
 
     @Test(
-        "it is unknown after etcd has applied entries, because etcd may have restored the database")
+        "the lineage is unknown after etcd has applied entries, since it may have restored data")
     func afterEtcd() throws {
         let backend = try Backend.open(
             path: directory.database, in: SimulatedDisk.ofStoppedMember(keys: 3),
@@ -114,7 +114,7 @@ struct LineageTests {
         #expect(LineageRecord(in: backend).lineage == Lineage(id: .unknown, branch: before.branch))
     }
 
-    @Test("the leader shares or assigns an id only when it knows those of all members")
+    @Test("the leader shares or assigns a lineage ID only when it knows those of all members")
     func sharing() {
         func shared(_ peers: [LineageID?]) -> [UInt64] {
             let now = ManualClock.start.monotonic
@@ -136,9 +136,9 @@ struct LineageTests {
         #expect(shared([.unknown, LineageID(origin: 1, value: 0)]).isEmpty, "about to derive it")
     }
 
-    @Test("an id is set by the first of concurrent requests, and anew after it was forgotten")
+    @Test("the first of concurrent requests sets the lineage ID, also after it was forgotten")
     func assigned() {
-        // A replay of the whole log has derived one that the cluster never had.
+        // A replay of the whole Raft log has derived an ID that the cluster never had.
         var lineage = Lineage(id: LineageID(origin: 1, value: 5), idIndex: 5)
         func set(_ id: UInt64, known: LogIndex, at entry: LogIndex) -> UInt64 {
             lineage.apply(LineageChange(id: id, known: known), at: entry, applied: 0)
@@ -167,7 +167,7 @@ struct LineageTests {
         #expect(set(4, known: 4, at: 5, applied: 4) == 4, "the log has begun again")
     }
 
-    @Test("a change is no read that a client can send")
+    @Test("a client cannot send a read that counts as a change of the lineage")
     func request() {
         let change = LineageChange(id: 7, known: 3, branch: LineageBranch(.max, index: 7))
         guard case .range(var range) = change.request else {

@@ -1,4 +1,4 @@
-//  A member whose log has lost acknowledged entries, and one whose leader has.
+//  A follower or a leader whose WAL has lost acknowledged entries.
 
 import Raft
 import RuntimeCore
@@ -10,7 +10,7 @@ import Testing
 @Suite("Lost entries", .oneAtATime)
 struct LostEntriesTests {
     // etcd panics at the first heartbeat.
-    @Test("a member without its acknowledged entries abstains, and takes them from the next leader")
+    @Test("a member that lost entries does not vote, and receives them from the next leader")
     func abstains() {
         let bench = ConsensusBench()
         #expect(bench.receive(Message(.heartbeat, from: 2, term: 2, commit: 50)).sent.isEmpty)
@@ -49,7 +49,7 @@ struct LostEntriesTests {
 
     // etcd lets the leader's next snapshot replace them.
     @Test(
-        "a member takes nothing from a leader that lacks its committed entries",
+        "a member accepts nothing from a leader that lacks its committed entries",
         arguments: [false, true])
     func conflictingLeader(isCompacted: Bool) {
         let bench = ConsensusBench()
@@ -66,10 +66,10 @@ struct LostEntriesTests {
             #expect(bench.receive(message).sent.isEmpty)
         }
         #expect(bench.status.conflictsWithLeader && bench.status.committed == 9)
-        // The next leader of that history has compacted its log.
+        // The next leader of that lineage has compacted its Raft log.
         snapshot.term = 4
         #expect(bench.receive(snapshot).sent.isEmpty && bench.status.committed == 9)
-        // The right directories are back.
+        // The peers have their real data directories again.
         let right = Message(.append, from: 2, term: 5, logTerm: 2, index: 9)
         #expect(bench.receive(right).sent.count == 1 && !bench.status.conflictsWithLeader)
         snapshot.from = 2

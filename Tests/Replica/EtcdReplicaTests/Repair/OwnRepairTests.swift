@@ -27,16 +27,16 @@ struct OwnRepairTests {
         return member.keyCount
     }
 
-    // etcd serves on, and does not start again until it has purged the segment.
+    // etcd continues to serve, but cannot restart until it has purged the segment.
     @Test(
-        "a running member heals its log, and a crash meanwhile makes nothing worse",
+        "a running member repairs its WAL, and a crash during the repair does no further harm",
         arguments: [(0, 100_000), (20, 100_000), (39, 100_000), (0, 25)] as [(Int, UInt64)])
-    func healing(damagedKey: Int, snapshotCount: UInt64) throws {
+    func healing(corruptedKey: Int, snapshotCount: UInt64) throws {
         let disk = SimulatedDisk()
         let member = try RunningMember(
             on: disk, snapshotCount: snapshotCount, scrubMilliseconds: 500)
         try member.put(0..<40)
-        disk.flip("value-\(damagedKey)-", in: disk.segments)
+        disk.flip("value-\(corruptedKey)-", in: disk.segments)
         let files = RepairFiles(directory, in: disk)
         let images = try disk.crashes {
             for _ in 0..<30 {
@@ -58,7 +58,7 @@ struct OwnRepairTests {
             }
         }
         #expect(hasStarted)
-        // That is all segments, as etcd reads them.
+        // Check all segments, as etcd reads them.
         let survey = try WAL.survey(fileSystem: try #require(images.last), directory: directory.wal)
         #expect(survey.findings.isEmpty)
         try member.put(40..<41)
@@ -67,7 +67,8 @@ struct OwnRepairTests {
     }
 
     // etcd serves the changed value, and panics without its database.
-    @Test("a damaged or missing database is rebuilt from a whole log", arguments: [false, true])
+    @Test(
+        "a corrupted or missing database is rebuilt from a complete WAL", arguments: [false, true])
     func rebuilding(isMissing: Bool) throws {
         let disk = try SimulatedDisk.ofStoppedMember(keys: 40, snapshotCount: 15)
         disk.flip("value-3-", in: [directory.database])
@@ -105,7 +106,7 @@ struct OwnRepairTests {
 
     // etcd starts with all keys.
     @Test(
-        "invalid bytes after the last record are set aside, and the member abstains",
+        "invalid bytes after the last record are moved aside, and the member does not vote",
         arguments: [false, true])
     func invalidEnd(isRandom: Bool) throws {
         let disk = try SimulatedDisk.ofStoppedMember(keys: 40)
@@ -122,9 +123,9 @@ struct OwnRepairTests {
         }
     }
 
-    // etcd starts with all keys, and then skips new writes until its log has caught up.
-    @Test("a log that ends before its database continues from it")
-    func shortLog() throws {
+    // etcd starts with all keys, and then skips new writes until its WAL has caught up.
+    @Test("a WAL that ends before its database continues from the index of the database")
+    func shortWAL() throws {
         let disk = SimulatedDisk()
         let killed = try RunningMember(on: disk)
         try killed.put(0..<40)
@@ -149,7 +150,7 @@ struct OwnRepairTests {
         }
     }
 
-    @Test("of the files of older repairs, only databases that fail their checksums are removed")
+    @Test("of the files of older repairs, only databases that fail their checksums are deleted")
     func removal() throws {
         let disk = try SimulatedDisk.ofStoppedMember(keys: 40)
         let files = RepairFiles(directory, in: disk)

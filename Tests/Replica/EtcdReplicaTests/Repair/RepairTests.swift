@@ -1,4 +1,4 @@
-//  The changes of a repair to the files, under crashes.
+//  How a repair changes the data directory, and what a crash during the repair leaves.
 
 import EtcdBackend
 import EtcdMembership
@@ -21,7 +21,7 @@ struct RepairTests {
         Member(id: MemberID(UInt64($0)), peerURLs: ["http://m\($0):1"], name: "m\($0)")
     }
 
-    @Test("an acknowledgement proves a rollback, unless a later term may have shortened the log")
+    @Test("a missing acknowledged entry proves data loss, unless a later term may have cut it")
     func acknowledgement() {
         let known = Acknowledgement(term: 3, index: 10)
         #expect(known.isBeyond(LogEnd(term: 3, index: 9)))
@@ -40,7 +40,7 @@ struct RepairTests {
     }
 
     @Test(
-        "a member returns in its role, also if its log has its removal",
+        "a member rejoins in its former role, even if its WAL contains its removal",
         arguments: [false, true], [false, true])
     func roleAfterRemoval(isLearner: Bool, replacesVoter: Bool) throws {
         let disk = SimulatedDisk()
@@ -67,8 +67,8 @@ struct RepairTests {
         #expect(files.record.rejoin?.isLearner == (isLearner && !replacesVoter))
     }
 
-    /// Cuts the power at each operation of `change` in turn, and checks the next start. The log
-    /// has five entries, three of them committed; the fetched database has nine.
+    /// Cuts the power at each operation of `change` in turn, and checks the next start. The WAL has
+    /// five entries, three of them committed; the fetched database has nine.
     private func interrupt(
         _ corruption: StorageCorruption, change: (RepairFiles) throws -> Void,
         check: (SimulatedDisk, RepairFiles, _ isDone: Bool) throws -> Void
@@ -100,7 +100,8 @@ struct RepairTests {
             disk.intercept = nil
             disk.losePower()
             try files.resume()
-            // The damaged file is never lost, and never in place without its finding.
+            // The corrupted file is never lost, and never stays in place without a record of the
+            // corruption.
             let isAside = (try? disk.contents(of: "/data/member/damaged/1/snap/db")) == corrupted
             let isInPlace = (try? disk.contents(of: directory.database)) == corrupted
             #expect(isInPlace ? files.record.corruption != nil : isAside, "operation \(limit)")
@@ -127,7 +128,7 @@ struct RepairTests {
         }
     }
 
-    @Test("a damaged log stays with its finding, or all files are gone and the member rejoins")
+    @Test("a corrupted WAL stays and is recorded, or all files are gone and the member rejoins")
     func empty() throws {
         let corruption = StorageCorruption(.log, "a record")
         let rejoin = Rejoin(formerID: 2, clusterID: 7, peerURLs: ["http://m1:1"], isLearner: false)

@@ -83,7 +83,7 @@ struct ApplyRoleTests {
         #expect(fixture.replyPort.replies.map(\.token) == [7])
     }
 
-    @Test("a replayed announcement of an earlier start does not make the member ready")
+    @Test("a replayed announcement of an earlier startup does not make the member ready")
     func announcements() {
         let fixture = ReplicaFixture()
         var role = fixture.replica.makeApplyRole(v3: fixture.v3)
@@ -211,7 +211,7 @@ struct ApplyRoleTests {
         fixture.disk.capacity = 0
         _ = run(&role, [.snapshotWanted(2)])
         fixture.disk.capacity = .max
-        // The role makes no attempt before.
+        // The role makes no earlier attempt.
         var outputs = run(&role, [.snapshotWanted(2)], afterMilliseconds: 500)
         outputs += run(&role, [], afterMilliseconds: 1_200)
         #expect(transfers(outputs) == ["2 ready at 1"])

@@ -37,7 +37,7 @@ struct AutoCompactorTests {
         #expect(compactions(.quota(milliseconds: 10 * Self.minute), seconds: 0...7_200).isEmpty)
     }
 
-    @Test("mode quota compacts as soon as space is needed, but nothing younger than its age")
+    @Test("mode quota compacts when space is needed, but keeps revisions below the minimum age")
     func shortOfSpace() {
         let found = compactions(
             .quota(milliseconds: 10 * Self.minute), seconds: 0...7_200,
@@ -45,7 +45,7 @@ struct AutoCompactorTests {
         #expect(found.first?.at == 5_000)
         #expect(found.count > 20)
         #expect(found.allSatisfy { $0.revision <= $0.at - 600 })
-        // At most a tenth of that age more is kept.
+        // The history is at most a tenth longer than that age.
         #expect(found.allSatisfy { $0.revision >= $0.at - 600 - 61 })
     }
 

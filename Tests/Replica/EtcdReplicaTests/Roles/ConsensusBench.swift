@@ -1,4 +1,4 @@
-//  The consensus role of member 1. Tests provide the messages of its peers; the log and the state
+//  The consensus role of member 1. Tests provide the messages of its peers; the WAL and the state
 //  machine complete all requests at once.
 
 import EtcdMembership
@@ -24,15 +24,15 @@ final class ConsensusBench {
     var isWorking = false
     /// If false, committed entries are not applied.
     var isApplying = true
-    /// If false, writes of the log do not complete.
+    /// If false, writes of the WAL do not complete.
     var isWriting = true
-    /// Of the last entry in the log.
+    /// The index of the last entry in the Raft log.
     private(set) var lastIndex: LogIndex = 1
     private var role: ConsensusRole
     private(set) var now = ManualClock.start
 
-    /// A follower with a log that starts after a snapshot at index 1. Each tick compacts applied
-    /// entries.
+    /// A follower with a Raft log that starts after a snapshot at index 1. Each tick compacts
+    /// applied entries.
     init(
         voters: [MemberID] = [1, 2, 3], learners: [MemberID] = [], priority: Int8 = 0,
         isProactive: Bool = true
@@ -76,7 +76,7 @@ final class ConsensusBench {
         return outputs
     }
 
-    /// Runs the role until the log and the state machine are idle.
+    /// Runs the role until the WAL and the state machine are idle.
     @discardableResult
     func settle(_ inputs: [ConsensusInput]) -> [ConsensusOutput] {
         var all: [ConsensusOutput] = []
@@ -135,7 +135,7 @@ final class ConsensusBench {
         return receive(Message(.timeoutNow, from: 2))
     }
 
-    /// Wins an election with the vote of member 2, which then has the complete log.
+    /// Wins an election with the vote of member 2, which then has the complete Raft log.
     func lead() {
         campaign()
         win()
@@ -178,7 +178,7 @@ extension [ConsensusOutput] {
         }
     }
 
-    /// Requests to the log.
+    /// Requests to the WAL.
     var requests: [WALRequest] {
         compactMap { if case .append(let request) = $0 { request } else { nil } }
     }

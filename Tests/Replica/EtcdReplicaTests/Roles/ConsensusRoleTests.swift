@@ -9,7 +9,7 @@ import Testing
 
 @Suite("Consensus role", .oneAtATime)
 struct ConsensusRoleTests {
-    // MARK: the log in memory
+    // MARK: the Raft log in memory
 
     @Test("only snapshots in flight delay a compaction", arguments: [3, 9] as [MemberID])
     func snapshotNotSent(peer: MemberID) {
@@ -73,7 +73,7 @@ struct ConsensusRoleTests {
         #expect(outputs.snapshotsWanted == [3])
     }
 
-    // MARK: the commit index in the log
+    // MARK: the commit index in the WAL
 
     @Test("the write of a single voter contains its commit index")
     func loneCommit() throws {
@@ -97,7 +97,7 @@ struct ConsensusRoleTests {
         #expect(outputs.applied.map(\.index) == [bench.lastIndex])
     }
 
-    @Test("proposals of any size enter the log at once, in the order of their arrival")
+    @Test("proposals of any size enter the Raft log at once, in the order of their arrival")
     func largeProposals() {
         let bench = ConsensusBench()
         bench.lead()
@@ -137,12 +137,12 @@ struct ConsensusRoleTests {
 
     // MARK: a full disk
 
-    /// The members that the leader asks to take over at the next tick.
+    /// Returns the members to which the leader tries to transfer the leadership at the next tick.
     private func transferCandidates(_ bench: ConsensusBench) -> [MemberID] {
         bench.tick().sent.filter { $0.kind == .timeoutNow }.map(\.to)
     }
 
-    @Test("a leader with a full disk transfers leadership to the others, one by one")
+    @Test("a leader with a full disk tries a transfer to each follower in turn")
     func fullLeader() {
         let bench = ConsensusBench()
         bench.lead()
@@ -223,7 +223,7 @@ struct ConsensusRoleTests {
         #expect(bench.run([.messages([response])]).isEmpty)
     }
 
-    @Test("a repeated ReadIndex request has a new context, and either response confirms its reads")
+    @Test("a retried ReadIndex request has a new context, and either response confirms its reads")
     func repeatedRead() {
         let bench = ConsensusBench()
         bench.receive(Message(.heartbeat, from: 2, term: 2))

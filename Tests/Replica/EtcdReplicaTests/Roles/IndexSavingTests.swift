@@ -38,12 +38,12 @@ struct IndexSavingTests {
         return seconds
     }
 
-    @Test("a steady load is saved after the changes, but at most every ten seconds")
+    @Test("under a steady load, the index is saved after enough changes, at most every 10 s")
     func steady() {
         #expect(saves(putsPerSecond: 10) == [9, 20])
     }
 
-    @Test("a bulk load is saved every second")
+    @Test("under a bulk load, the index is saved every second")
     func bulkLoad() {
         let seconds = saves(putsPerSecond: 500)
         #expect(seconds.count >= 25 && Set(seconds).count == seconds.count)

@@ -1,4 +1,5 @@
-//  When a leader gives way: to a quicker disk, to a higher priority, and before its removal.
+//  When a leader transfers the leadership: to a faster disk, to a higher priority, and before its
+//  own removal.
 
 import EtcdProto
 import Raft
@@ -11,9 +12,9 @@ import Testing
 /// Member 1 as the leader of members 2 and 3, with disks whose writes take a number of ticks.
 private final class Trio {
     let bench: ConsensusBench
-    /// By member; 0 if absent.
+    /// The ticks that an fsync takes on each member; 0 if absent.
     var syncTicks: [MemberID: Int] = [:]
-    /// By follower; one without a statement runs etcd.
+    /// The candidacy that each follower reports. A follower without one runs etcd.
     var standings: [MemberID: LeaderCandidacy] = [:]
     var silent: Set<MemberID> = []
     /// The ticks between two writes; `nil` for no writes.
@@ -80,7 +81,9 @@ struct LeaderChoiceTests {
     private let trio = Trio()
     private var bench: ConsensusBench { trio.bench }
 
-    @Test("a statement survives its encoding", arguments: [-100, -1, 0, 100] as [Int8])
+    @Test(
+        "a candidacy survives a round trip through its encoding",
+        arguments: [-100, -1, 0, 100] as [Int8])
     func encoding(priority: Int8) {
         for health in [[], .slow, [.corrupted, .stopping]] as [MemberHealth] {
             let standing = LeaderCandidacy(
@@ -92,7 +95,9 @@ struct LeaderChoiceTests {
 
     // MARK: slow disks
 
-    @Test("a slow leader gives way to the quick follower within 10 s", arguments: [3, 10, 25])
+    @Test(
+        "a slow leader transfers the leadership to the fast follower within 10 s",
+        arguments: [3, 10, 25])
     func slowLeader(interval: Int) throws {
         trio.writeInterval = interval
         trio.syncTicks = [1: 2, 2: 2]
@@ -114,7 +119,7 @@ struct LeaderChoiceTests {
         }
     }
 
-    @Test("a leader stays if no disk is much quicker", arguments: [2, 4])
+    @Test("a leader stays if no disk is much faster", arguments: [2, 4])
     func allSlow(ticks: Int) {
         trio.writeInterval = 5
         trio.syncTicks = [1: ticks, 2: 2, 3: 2]
@@ -125,7 +130,7 @@ struct LeaderChoiceTests {
         #expect(bench.status.slowDiskMilliseconds == 0)
     }
 
-    @Test("a member that gave way is fit again only when its writes stay quick")
+    @Test("a member with a slow disk is healthy again only when its writes stay fast")
     func recovery() throws {
         trio.syncTicks = [1: 2]
         try #require(trio.transfer(within: 10) != nil)
@@ -137,7 +142,7 @@ struct LeaderChoiceTests {
         }
     }
 
-    @Test("a disk that recovers soon after a transfer makes all leaders more patient")
+    @Test("if a disk recovers soon after a transfer, all leaders wait longer before the next")
     func backOff() throws {
         trio.syncTicks = [1: 2]
         try #require(trio.transfer(within: 10) != nil)
@@ -152,7 +157,7 @@ struct LeaderChoiceTests {
         #expect(try #require(other.transfer(within: 35)).seconds >= 30)
     }
 
-    @Test("a leader stays through hiccups")
+    @Test("short latency spikes cause no transfer")
     func hiccups() {
         for _ in 0..<5 {
             trio.syncTicks = [1: 2]
@@ -170,14 +175,14 @@ struct LeaderChoiceTests {
         #expect(!bench.status.hasApplyStalled)
     }
 
-    @Test("a leader whose apply role hangs gives way soon if a follower states that it keeps up")
+    @Test("a leader whose apply role hangs hands over soon if a follower reports that it keeps up")
     func hangingApply() {
         trio.standings = [2: fit(0), 3: fit(1)]
         bench.isApplying = false
         #expect(trio.transfer(within: 3)?.to == 3)
     }
 
-    @Test("an expensive entry is no stall, nor are the slow writes after it")
+    @Test("neither an expensive entry nor the slow writes after it count as a stall")
     func expensiveEntry() {
         trio.standings = [2: fit(0), 3: fit(0)]
         bench.isApplying = false
@@ -190,14 +195,14 @@ struct LeaderChoiceTests {
         #expect(trio.transfer(within: 10) != nil)
     }
 
-    @Test("other work of the apply role does not excuse a log that hangs")
-    func workBesideHangingLog() {
+    @Test("a WAL that hangs counts as a stall, even while the apply role does other work")
+    func workBesideHangingWAL() {
         bench.isWorking = true
         trio.syncTicks = [1: 1_000]
         #expect(trio.transfer(within: 3) != nil)
     }
 
-    @Test("a leader whose apply role hangs stays if those of the others do, too")
+    @Test("a leader whose apply role hangs stays if those of the followers hang, too")
     func allHang() {
         let stalled = LeaderCandidacy(priority: 0, health: .stalled)
         trio.standings = [2: stalled, 3: stalled]
@@ -205,15 +210,15 @@ struct LeaderChoiceTests {
         #expect(trio.transfer(within: 20) == nil)
     }
 
-    @Test("a damaged member states that it should not lead")
-    func damage() throws {
+    @Test("a corrupted member reports that it should not lead")
+    func corruptedMember() throws {
         bench.status.report(StorageCorruption(.log, "a flipped bit"))
         bench.tick()
         let heartbeat = try #require(bench.tick().sent.first { $0.kind == .heartbeat })
         #expect(LeaderCandidacy(heartbeat)?.health == .corrupted)
     }
 
-    @Test("without proactive changes, a leader gives way only where etcd would lose its place")
+    @Test("without proactive changes, a leader hands over only where etcd's would be deposed")
     func likeEtcd() {
         let trio = Trio(isProactive: false)
         trio.standings = [2: fit(9), 3: fit(0)]
@@ -228,7 +233,7 @@ struct LeaderChoiceTests {
     // MARK: reachability
 
     @Test(
-        "a preferred or quicker member leads only when it is linked in both directions",
+        "a preferred or faster member leads only when it is connected in both directions",
         arguments: [true, false], [true, false])
     func oneWay(isOutbound: Bool, isSlow: Bool) {
         trio.standings = [3: fit(isSlow ? 0 : 9)]
@@ -252,7 +257,7 @@ struct LeaderChoiceTests {
     // MARK: a stop
 
     @Test(
-        "a leader that stops tries the healthy member, and then the other unless that stops",
+        "a stopping leader tries the healthy follower, then the other one unless it stops too",
         arguments: [.corrupted, .stalled, .stopping] as [MemberHealth])
     func stop(fault: MemberHealth) {
         trio.standings = [2: LeaderCandidacy(priority: 9, health: fault), 3: fit(0)]
@@ -274,7 +279,9 @@ struct LeaderChoiceTests {
 
     // MARK: followers that hang
 
-    @Test("a follower that hangs is left behind only by a fit leader", arguments: [true, false])
+    @Test(
+        "a hanging follower reports a stall only if its leader is healthy",
+        arguments: [true, false])
     func leftBehind(isHealthy: Bool) {
         let bench = ConsensusBench()
         bench.isWriting = false
@@ -306,12 +313,12 @@ struct LeaderChoiceTests {
         #expect(second.to == 3 && second.seconds >= 20)
     }
 
-    @Test("a member of etcd has the default priority", arguments: [-1, 0] as [Int8])
+    @Test("an etcd member has the default priority", arguments: [-1, 0] as [Int8])
     func besideEtcd(own: Int8) {
         #expect((Trio(priority: own).transfer(within: 12) != nil) == (own < 0))
     }
 
-    @Test("a preferred member does not lead while it is slow, unfit or keeps failing")
+    @Test("a preferred member does not lead while it is slow, unhealthy or keeps failing")
     func unsuitable() {
         trio.standings = [3: fit(9)]
         trio.syncTicks = [3: 2]
@@ -329,14 +336,16 @@ struct LeaderChoiceTests {
         #expect(trio.transfer(within: 13)?.to == 3)
     }
 
-    @Test("a slow leader gives way even to the lowest priority")
+    @Test("a slow leader hands over even to the lowest priority")
     func lowestPriority() {
         trio.standings = [2: fit(-100), 3: fit(-99)]
         trio.syncTicks = [1: 2]
         #expect(trio.transfer(within: 10)?.to == 3)
     }
 
-    @Test("a preferred follower asks only a leader that runs etcd", arguments: [true, false])
+    @Test(
+        "a preferred follower requests a transfer only from a leader that runs etcd",
+        arguments: [true, false])
     func request(isEtcd: Bool) {
         let bench = ConsensusBench(priority: 1)
         bench.status.publish(applied: 1)
@@ -348,7 +357,7 @@ struct LeaderChoiceTests {
         #expect(requests == (isEtcd ? 1 : 0))
     }
 
-    @Test("a preferred follower does not ask a leader that runs etcd until it has caught up")
+    @Test("a preferred follower requests no transfer from etcd until it has caught up")
     func requestWhileBehind() {
         let bench = ConsensusBench(priority: 1)
         bench.status.publish(applied: 1)
@@ -363,7 +372,7 @@ struct LeaderChoiceTests {
         }
     }
 
-    @Test("a stop gives up this term and all later ones")
+    @Test("a stopping member gives up the leadership of this term and of all later ones")
     func partingTerm() {
         #expect(bench.status.partingTerm == 0)
         bench.settle([.stopping])
@@ -407,7 +416,9 @@ struct LeaderChoiceTests {
         #expect(written.map(\.kind) == [.confChange])
     }
 
-    @Test("a change waits for an uncommitted removal, unless it is one", arguments: [true, false])
+    @Test(
+        "a membership change waits for an uncommitted removal, unless it is a removal too",
+        arguments: [true, false])
     func changeAfterRemoval(isRemoval: Bool) {
         bench.isWriting = true
         let changes = [

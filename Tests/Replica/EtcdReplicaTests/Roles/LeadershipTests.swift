@@ -215,7 +215,7 @@ struct LeadershipTests {
     }
 
     @Test("other proposals wait for a leader, and are forwarded to it")
-    func wish() {
+    func forwardedProposal() {
         var voter = Voter()
         let first = Self.fates(voter.run([Self.proposal(.allowed)]))
         #expect(first.isEmpty)
@@ -287,7 +287,7 @@ struct LeaseLeadershipTests {
         #expect(after.count == 1)
     }
 
-    @Test("a leader knows the revocations in its log until it has applied them")
+    @Test("a leader knows the revocations in its Raft log until it has applied them")
     func revocations() {
         let bench = ConsensusBench()
         bench.lead()

@@ -71,7 +71,7 @@ struct RefusedLeaderTests {
         #expect(lost(outputs) == [7])
     }
 
-    @Test("nothing fails while a leader that has refused a connection goes on")
+    @Test("no proposal fails while a leader that has refused a connection still leads")
     func falseAlarm() {
         forward()
         bench.settle([.peerRefused(3), propose(8)])
@@ -101,7 +101,7 @@ struct RefusedLeaderTests {
         #expect(bench.settle([.peerRefused(3)]).sent.isEmpty)
     }
 
-    @Test("nothing fails after a transfer, because the old leader passes proposals on")
+    @Test("no proposal fails after a transfer, because the old leader forwards them")
     func transfer() {
         forward()
         bench.settle([.peerRefused(2)])

@@ -1,4 +1,4 @@
-//  The consensus role beside a log role or an apply role that does not keep up.
+//  The consensus role beside a WAL role or an apply role that does not keep up.
 
 import EtcdProto
 import Raft
@@ -13,7 +13,7 @@ import Testing
 struct StallTests {
     private let bench = ConsensusBench()
 
-    /// Both followers acknowledge the whole log.
+    /// Both followers acknowledge the whole Raft log.
     private func acknowledge() {
         for peer in [2, 3] as [MemberID] {
             bench.receive(Message(.appendResponse, from: peer, index: bench.lastIndex))
@@ -43,7 +43,7 @@ struct StallTests {
         #expect(bench.status.applied == bench.lastIndex)
     }
 
-    @Test("a leader whose disk hangs gives way after an election timeout")
+    @Test("a leader whose disk hangs hands over after an election timeout")
     func hangingDisk() {
         bench.lead()
         bench.isWriting = false
@@ -102,7 +102,7 @@ struct StallTests {
         #expect(ticksUntilTransfer(atMost: 50) == nil)
     }
 
-    @Test("a leader whose apply role hangs gives way after the time limit of a request")
+    @Test("a leader whose apply role hangs hands over after the time limit of a request")
     func hangingApply() {
         bench.lead()
         bench.isApplying = false

@@ -1,4 +1,4 @@
-//  The log role on a simulated disk: when writes are durable, and how the log closes.
+//  The WAL role on a simulated disk: when writes are durable, and how the WAL closes.
 
 import EtcdBackend
 import EtcdProto
@@ -12,7 +12,7 @@ import Testing
 @testable import EtcdReplica
 @testable import EtcdStateMachine
 
-/// A role with an empty log.
+/// A role with an empty WAL.
 private final class WALBench {
     private static let directory = DataDirectory(root: "/data", walDirectory: "")
     /// Longer entries need another segment.
@@ -57,7 +57,7 @@ private final class WALBench {
     /// Limits the free space of the disk.
     func fill(leaving bytes: Int) { disk.capacity = disk.usedBytes + bytes }
 
-    /// Opens the log after a power failure.
+    /// Opens the WAL after a power failure.
     func reopened() throws -> OpenedWAL {
         disk.losePower()
         return try open()
@@ -77,7 +77,7 @@ private final class WALBench {
     }
 }
 
-@Suite("Log role", .oneAtATime)
+@Suite("WAL role", .oneAtATime)
 struct WALRoleTests {
     /// An entry without a commit index.
     private func append(_ number: UInt64, bytes count: Int, commit: LogIndex = 0) -> WALInput {
@@ -147,7 +147,7 @@ struct WALRoleTests {
         #expect(bench.run([]) == ["persisted 3", "room"])
     }
 
-    @Test("replies can be sent as soon as the commit index is written, before the sync")
+    @Test("replies can be sent as soon as the commit index is written, before the fsync")
     func writtenBeforeSync() throws {
         let bench = try WALBench(isKilledBeforeSync: true)
         let outputs = bench.run([
@@ -225,7 +225,7 @@ struct WALRoleTests {
 
     // MARK: closing
 
-    @Test("a log on a full disk closes without unacknowledged entries")
+    @Test("a WAL on a full disk closes without unacknowledged entries")
     func closesOnFullDisk() throws {
         let bench = try WALBench()
         bench.disk.capacity = 0
@@ -244,7 +244,7 @@ struct WALRoleTests {
         #expect(try bench.reopened().entries.isEmpty)
     }
 
-    @Test("delayed entries are written before the log closes, if there is room by then")
+    @Test("delayed entries are written before the WAL closes, if there is room by then")
     func closesWithRoom() throws {
         let bench = try WALBench()
         bench.disk.capacity = 0
