@@ -5,8 +5,34 @@ package enum HelpText {
 
     /// The text of `--help`.
     static let full: String =
-        "Usage:\n" + ProgramCommand.all.map { "\n" + summary($0) }.joined() + examples(of: "")
-        + settings
+        overview + "\nUsage:\n" + ProgramCommand.all.map { "\n" + summary($0) }.joined()
+        + examples(of: "") + settings
+
+    /// What most people need. It fits on one screen of 80 columns and 24 lines.
+    private static let overview = """
+        etcd-swift is a replicated key-value store that replaces etcd.
+
+        Common commands:
+          etcd-swift [flags]               Start a member, by default on localhost:2379.
+          etcd-swift --config-file PATH    Start a member with a KEY=VALUE or YAML file.
+          etcd-swift config check [flags]  Check a configuration.
+          etcd-swift ctl put KEY VALUE     Write a key. ctl has the commands of etcdctl.
+          etcd-swift diagnose              Find out what is wrong, and what to do next.
+          etcd-swift snapshot save FILE    Make a backup.
+          etcd-swift help COMMAND          Show the options and examples of a command.
+
+        Common flags, which are also variables such as ETCD_NAME:
+          --name                           The name of this member.
+          --data-dir                       The directory for its data.
+          --listen-client-urls             Where it listens for clients.
+          --advertise-client-urls          Where clients connect to it.
+          --listen-peer-urls               Where it listens for other members.
+          --initial-advertise-peer-urls    Where other members connect to it.
+          --initial-cluster                All members of a new cluster, as NAME=URL,...
+
+        All commands and settings follow. To read them by page, add '| less'.
+
+        """
 
     /// The part of help texts that lists all settings of a member.
     static let settings: String = {
