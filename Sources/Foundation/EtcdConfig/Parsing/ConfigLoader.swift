@@ -9,7 +9,8 @@ package enum ConfigOutcome: Sendable {
     case help(String)
     /// Print to standard output, exit 0.
     case version(String)
-    /// The result of `config check`: print to standard output, exit with the code.
+    /// The result of `config check`, or of `config print` for an invalid configuration: print to
+    /// standard output, exit with the code.
     case check(text: String, exitCode: Int32)
     /// The result of `config print`: print to standard output, exit 0.
     case print(String)
@@ -120,7 +121,9 @@ package enum ConfigLoader {
             ConfigReport.problems(problems, validation.settings)
             + validation.settings.hidingSecrets(in: ConfigReport.warnings(validation.notices))
         switch purpose {
-        case .print: return .print(ConfigReport.print(validation, config))
+        case .print:
+            let text = ConfigReport.print(validation, config)
+            return isGood ? .print(text) : .check(text: text, exitCode: 1)
         case .check:
             return .check(
                 text: "configuration: \(ConfigReport.count(problems))\n" + details,
