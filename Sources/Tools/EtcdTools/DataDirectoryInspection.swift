@@ -223,6 +223,11 @@ package struct DataDirectoryInspection {
                 path: path, in: files, buckets: V3State.buckets)
             defer { backend.close() }
             found.sizeBytes = backend.views.sizeBytes
+            // A power failure during a commit can cause this, too. `checkStart` finds out whether
+            // the WAL still has the entries of a lost commit.
+            if backend.hasInvalidMeta {
+                add(.note, path, "one of the two meta pages is invalid; the member uses the other")
+            }
             let problems = backend.showingProgress("checking") { backend.check() }
             for problem in problems { add(.corruption, path, problem) }
             if problems.isEmpty { readContent(backend, &found) }

@@ -139,6 +139,16 @@ import Testing
         #expect(survey.findings[0].text.hasPrefix("page "))
     }
 
+    @Test("An invalid meta page is reported, although the member can start", arguments: [0, 1])
+    func metaPage(page: Int) throws {
+        try place.files.remove(place.data.database)
+        try place.makeDatabase(place.data.database, keys: 100, applied: 40)
+        try place.corrupt(place.data.database, at: page * 4096 + 16)
+        let survey = try DataDirectoryInspection(place.data)
+        #expect(survey.findings.contains { $0.text.contains("meta pages is invalid") })
+        #expect(survey.canStart)
+    }
+
     @Test("A snapshot without a valid file is reported")
     func snapshots() throws {
         let opened = try Bootstrap.open(place.data, in: place.files, segmentBytes: 4096)
