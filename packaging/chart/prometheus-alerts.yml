@@ -101,7 +101,8 @@ groups:
           action: "Make room on the disk, but delete no file of the member; see space.md#full-disk."
 
       - alert: EtcdFileDescriptorsAlmostUsed
-        expr: process_open_fds{job=~".*etcd.*"} / process_max_fds > 0.9
+        # A member accepts no more clients when they use about 80 % of its file descriptors.
+        expr: process_open_fds{job=~".*etcd.*"} / process_max_fds > 0.7
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -304,8 +304,9 @@ private let faults: [Fault] = [
     Fault("failed-reads", .warning, "4 in 2 s") {
         $0.setMetrics(0, "etcd_server_read_indexes_failed_total 4")
     },
-    Fault("descriptors-low", .warning, "1000 of 1024") {
-        $0.setMetrics(0, "process_open_fds 1000\nprocess_max_fds 1024")
+    // The clients have almost used up their share.
+    Fault("descriptors-low", .warning, "49000 of 65536") {
+        $0.setMetrics(0, "process_open_fds 49000\nprocess_max_fds 65536")
     },
     Fault("slow-watchers", .warning, "7 are behind") {
         let page = "etcd_debugging_mvcc_slow_watcher_total 7"

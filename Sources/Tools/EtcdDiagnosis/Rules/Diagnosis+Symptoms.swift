@@ -160,14 +160,16 @@ extension Diagnosis {
         }
     }
 
-    /// Reports members that use more than 90 % of their limit of file descriptors.
+    /// Reports members that use more than 70 % of their limit of file descriptors. Clients get at
+    /// most 81 % of them, so a higher threshold would miss a member that accepts no more clients.
     static let descriptors: Rule = { measured in
         measured.members.compactMap { member in
             guard let open = member.metrics?.value("process_open_fds"),
-                let limit = member.metrics?.value("process_max_fds"), limit > 0, open > 0.9 * limit
+                let limit = member.metrics?.value("process_max_fds"), limit > 0, open > 0.7 * limit
             else { return nil }
             return Finding(
-                .warning, "descriptors-low", "\(member.title) has almost no file descriptors left",
+                .warning, "descriptors-low",
+                "\(member.title) has few file descriptors left for clients",
                 evidence: "\(Int(open)) of \(Int(limit)) are open (process_open_fds)",
                 next: .host("ss -Htn state established | wc -l", member: member.title))
         }
