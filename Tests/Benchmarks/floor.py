@@ -54,7 +54,7 @@ def append(path, barrier, is_over, durations):
             durations[number] = time.monotonic() - begin
 
 
-def majority_sync(directory, seconds):
+def quorum_fsync(directory, seconds):
     """All three members fsync at once. A put waits for the leader and for the faster follower."""
     is_over, end = forking.RawValue("b"), time.monotonic() + seconds
     durations = [forking.RawArray("d", SYNCS_MAX) for _ in range(3)]
@@ -72,4 +72,4 @@ def majority_sync(directory, seconds):
 
 
 if __name__ == "__main__":
-    print(round_trip(float(sys.argv[2])), majority_sync(sys.argv[1], float(sys.argv[2])))
+    print(round_trip(float(sys.argv[2])), quorum_fsync(sys.argv[1], float(sys.argv[2])))

@@ -31,13 +31,13 @@ KILLS = 5
 HUNDRED = {"connections": 10, "streams": 10}
 SLOW_SYNC_MS = 200
 # The fsyncs that a request of these rows waits for. It also needs a round trip to the leader and one to a follower.
-LONE_SYNCS = {"put-1-client": 1, "range-1-client": 0}
+FSYNCS_PER_REQUEST = {"put-1-client": 1, "range-1-client": 0}
 CELL_TITLE = f"{'etcd':>7} {'ours':>7} {'×':>5}"
 
 
 class SecureClient(v3_client.Client):
-    def __init__(self, url, authority, pair):
-        files = (pathlib.Path(path).read_bytes() for path in (authority.cert, pair.key, pair.cert))
+    def __init__(self, url, ca, pair):
+        files = (pathlib.Path(path).read_bytes() for path in (ca.cert, pair.key, pair.cert))
         self.channel = grpc.secure_channel(
             v3_client.target_of(url), grpc.ssl_channel_credentials(*files), v3_client.OPTIONS)
 
@@ -48,12 +48,12 @@ class Cluster:
 
     def __init__(self, stack, binary, row, size=3, wrapper=()):
         place = stack.enter_context(v3load.workspace())
-        self.authority = authority = tls_certs.Authority(place, "authority")
-        own = authority.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-        self.root, self.user = authority.leaf("root"), authority.leaf("user")
+        self.ca = ca = tls_certs.CA(place, "authority")
+        own = ca.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+        self.root, self.user = ca.leaf("root"), ca.leaf("user")
         self.members = [tls_member.SecureMember(
-            f"infra{n}", binary, tls_member.authority_flags(authority, own),
-            tls_member.authority_flags(authority, own, peer=True), [*v3load.QUOTA, *row.flags],
+            f"infra{n}", binary, tls_member.tls_flags(ca, own),
+            tls_member.tls_flags(ca, own, peer=True), [*v3load.QUOTA, *row.flags],
             directory=f"{place}/infra{n}") for n in range(size)]
         self.leader, self.follower = self.members[0], self.members[-1]
         for member in self.members[:row.slow_members]:
@@ -66,7 +66,7 @@ class Cluster:
             member.initial_cluster = ",".join(f"{m.name}={m.peer}" for m in self.members)
             stack.callback(member.close)
             member.start()
-        self.clients = [stack.enter_context(SecureClient(m.wait_ready().secure, authority, self.root))
+        self.clients = [stack.enter_context(SecureClient(m.wait_ready().secure, ca, self.root))
                         for m in self.members]
         if row.has_users:
             self.enable_users()
@@ -154,7 +154,7 @@ def through_follower(cluster):
     cluster.load("Put", put_requests(), through=cluster.follower)
 
 
-def single_renewals(cluster, name=""):
+def single_keep_alives(cluster, name=""):
     leases = [{"ID": cluster.call("LeaseGrant", TTL=v3load.LONG_SECONDS).ID} for _ in range(20)]
     cluster.load("LeaseKeepAlive", leases, name, cluster.leader, streams=len(leases))
 
@@ -197,14 +197,14 @@ def kubernetes(cluster):
 
 
 def leases(cluster):
-    cluster.load(None, name="renewals", scenario="leases", keys=LEASES, ttl=LEASE_TTL, **HUNDRED)
+    cluster.load(None, name="keep-alives", scenario="leases", keys=LEASES, ttl=LEASE_TTL, **HUNDRED)
     puts(VALUE_BYTES)(cluster)
 
 
 def mixed(cluster):
     leases(cluster)
     ranges(cluster, "ranges")
-    single_renewals(cluster, "single renewals")
+    single_keep_alives(cluster, "keep-alive once")
 
 
 @dataclasses.dataclass
@@ -226,7 +226,7 @@ ROWS = {
     "put-4k": Row(puts(4096)),
     "put-1-client": Row(one_client),
     "range-1-client": Row(one_reader),
-    "renewal": Row(single_renewals),
+    "keep-alive": Row(single_keep_alives),
     "put-1m": Row(large_puts(1_000_000)),
     "put-100k": Row(large_puts(100_000)),
     "snapshot": Row(snapshots),
@@ -264,7 +264,7 @@ def measure(binary, row):
         run.threads = [(thread[0].name, thread[1], (seconds - threads.get(thread, 0)) * per_operation)
                        for thread, seconds in cluster.thread_seconds().items()]
         run.elections = cluster.term() - term
-        if "renewals" in run.loads:
+        if "keep-alives" in run.loads:
             run.lost = LEASES - sum(each.ID <= LEASES for each in cluster.call("LeaseLeases").leases)
         return run
 
@@ -371,8 +371,8 @@ def print_floor(results):
         output = harness.run([sys.executable, pathlib.Path(__file__).with_name("floor.py"), place,
                               str(SECONDS / 2)], v3load.LONG_SECONDS, check=True).stdout
     trip, sync = (float(seconds) * 1e6 for seconds in output.split())
-    print(f"\nmean latency in µs, and its multiple of the floor; a round trip takes {trip:.0f}, a sync {sync:.0f}")
-    for name, syncs in LONE_SYNCS.items():
+    print(f"\nmean latency in µs, and its multiple of the floor; a round trip takes {trip:.0f}, an fsync {sync:.0f}")
+    for name, syncs in FSYNCS_PER_REQUEST.items():
         if name in results:
             floor = 2 * trip + syncs * sync
             means = medians(results[name], lambda run: 1e6 / max(run.loads[""].rate, 1e-9))
@@ -404,7 +404,7 @@ def main(wanted):
             continue
         results[name] = runs
         print_row(name, runs)
-    if LONE_SYNCS.keys() & results.keys():
+    if FSYNCS_PER_REQUEST.keys() & results.keys():
         print_floor(results)
     if "put" in results and "ours" in CHOSEN:
         print_threads(results["put"]["ours"])

@@ -117,7 +117,7 @@ def lists(bench):
     return bench.spread("Range", [{"key": "key/", "range_end": prefix_end("key/")}])
 
 
-def logins(bench):
+def authentications(bench):
     """Each user authenticates once, because our member caches verified passwords. Adding a user costs as much bcrypt
     time as an authentication, so the users that one run adds are enough for another run."""
     def once_each(method, users, **options):
@@ -144,7 +144,7 @@ def puts(bench):
 
 # The rows share a member, so those that write much are last. `token` runs only on request.
 ROWS = {"serializable": reads, "token": reads_with_token, "linearizable": lambda bench: reads(bench, False),
-        "list": lists, "login": logins, "watch": fan_out, "put": puts, "put-by-lists": puts}
+        "list": lists, "authenticate": authentications, "watch": fan_out, "put": puts, "put-by-lists": puts}
 
 
 def select_rows(wanted):
@@ -175,7 +175,7 @@ def print_bounds(results, rows):
             costs = [statistics.median(run.serial[name] for run in runs[row]["ours"]) for name in SERIAL_THREADS]
             bound, rate = 1e6 / max(costs), medians(runs[row], lambda run: run.rate)["ours"]
             # Threads that take less than a hundredth of a core for reads show only their ticks.
-            is_known = row in ("login", "watch", "put", "put-by-lists") or rate > bound / 100
+            is_known = row in ("authenticate", "watch", "put", "put-by-lists") or rate > bound / 100
             text = f"{float(f'{bound:.2g}'):.0f}" if is_known else "–"
             print(f"{row:<12} {threads:>7} │ " + " ".join(f"{cost:9.3f}" for cost in costs) + f" │ {text:>10}")
     print("\n" + BOUND_NOTE)

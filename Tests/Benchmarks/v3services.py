@@ -75,7 +75,7 @@ class Service:
         self.renewed = time.monotonic()
         assert await connection.call("Put", key=self.key, lease=self.lease), "a put failed"
 
-    async def renewals(self):
+    async def keep_alives(self):
         """Yields a request whenever a keep-alive is due, even if the last one has no response yet."""
         while True:
             if time.monotonic() >= self.due:
@@ -85,7 +85,7 @@ class Service:
     async def renew(self, connections):
         """Sends keep-alives like etcd's Go client, which stays with an unresponsive member until the stream ends."""
         for connection in itertools.cycle(connections):
-            stream = connection.keep_alive(self.renewals())
+            stream = connection.keep_alive(self.keep_alives())
             try:
                 async for response in stream:
                     if response.TTL <= 0:
@@ -174,7 +174,7 @@ async def measure(cluster):
     return {"faults of the leader": faults,
             f"live services lost, of {SERVICES}": sum(each.vanished < each.dies for each in services),
             f"dead services still there at the end, of {DYING}": sum(each.vanished == math.inf for each in dead),
-            "seconds that they stayed after a renewal: minimum": min(stays),
+            "seconds they stayed after a keep-alive: minimum": min(stays),
             "  median": statistics.median(stays),
             "  maximum": max(stays)}
 

@@ -17,7 +17,7 @@ import types
 
 import v3load
 from v3load import SECONDS, call, harness
-import damage
+import corruption
 
 GIGABYTES = float(os.environ.get("BENCH_GIGABYTES", "10"))
 VALUE_BYTES, WRITES_PER_SECOND = 6000, 50
@@ -146,9 +146,9 @@ class Steps:
             wait(is_idle, "idle pools")
 
     def print_sizes(self):
-        files = [sum(path.stat().st_size for member in self.members for path in damage.paths(member, part))
-                 for part in ("database", "log")]
-        print(f"    each member has a database of {files[0] / 3e9:.2f} GB and a log of {files[1] / 3e9:.2f} GB; "
+        files = [sum(path.stat().st_size for member in self.members for path in corruption.paths(member, part))
+                 for part in ("database", "wal")]
+        print(f"    each member has a database of {files[0] / 3e9:.2f} GB and a WAL of {files[1] / 3e9:.2f} GB; "
               f"{shutil.disk_usage(v3load.DISK).free / 1e9:.0f} GB are free", flush=True)
 
     def compare_once(self, *_):
@@ -196,10 +196,10 @@ def kill_and_start(_, follower):
     v3load.start(follower)
 
 
-def damage_database(_, follower):
+def corrupt_database(_, follower):
     """Changes a byte of a value in five places of the file, because any one page may be free."""
-    repairs = follower.log().count(damage.REPAIRED)
-    [path] = damage.paths(follower, "database")
+    repairs = follower.log().count(corruption.REPAIRED)
+    [path] = corruption.paths(follower, "database")
     with open(path, "r+b") as file:
         changed = 0
         for tenth in range(1, 6):
@@ -212,7 +212,7 @@ def damage_database(_, follower):
 
     def is_repaired():
         assert follower.alive(), follower.log_tail()
-        return follower.log().count(damage.REPAIRED) > repairs and v3load.serves(follower)
+        return follower.log().count(corruption.REPAIRED) > repairs and v3load.serves(follower)
     wait(is_repaired, "the repair")
 
 
@@ -261,7 +261,7 @@ def main():
         steps.run("stop and start", stop_and_start, restarts=True)
         steps.run("kill -9 and start", kill_and_start, restarts=True)
         steps.run("replace a member", steps.replace, restarts=True)
-        steps.run("damage and repair", damage_database, restarts=True)
+        steps.run("corruption and repair", corrupt_database, restarts=True)
         for member in cluster.members:
             shutil.rmtree(f"{member.data_dir}/member/damaged", ignore_errors=True)
         steps.run("backup", back_up)

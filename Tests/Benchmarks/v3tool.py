@@ -42,7 +42,7 @@ def run_tool(cluster, clients, calls, command):
     endpoints = ",".join(member.secure for member in (cluster.members if clients > 1 else [cluster.leader]))
     before = sum(map(v3load.cpu_seconds, cluster.members))
     result = harness.run([
-        TOOL, "--endpoints", endpoints, "--cacert", cluster.authority.cert, "--cert", cluster.user.cert,
+        TOOL, "--endpoints", endpoints, "--cacert", cluster.ca.cert, "--cert", cluster.user.cert,
         "--key", cluster.user.key, f"--clients={clients}", f"--conns={min(clients, 10)}", *command,
         f"--total={calls}", "--precise"], v3load.LONG_SECONDS)
     cpu = sum(map(v3load.cpu_seconds, cluster.members)) - before

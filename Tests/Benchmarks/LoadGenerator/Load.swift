@@ -11,8 +11,7 @@ final class Load {
     /// A transaction of `fill` has this size and number of keys at most.
     private static let txnBytes = 1 << 16
     private static let txnKeys = 100
-    /// The keep-alives that etcd's Go client sends at once for a thousand leases with a TTL of 30
-    /// s.
+    /// The keep-alives that etcd's Go client sends at once for 1000 leases with a TTL of 30 s.
     private static let keepAlivesOfBatch = 50
 
     /// The latencies of the successful operations, in microseconds.

@@ -224,7 +224,7 @@ def keep_alive(cell):
     # A keep-alive for a lease with keys needs a permission for these keys.
     cell.observer.call("Put", key=cell.name, lease=lease)
     command = cell.start("lease", "keep-alive", f"{lease:x}")
-    cell.until(command.lines, "the first renewal", command)
+    cell.until(command.lines, "the first keep-alive", command)
     for stage in (SETTLED, ENDED):
         cell.reach(stage)
         running(command)

@@ -15,8 +15,8 @@ from fault_tools import (CHEAP_PASSWORDS, PATIENCE, Command, Nginx, Observer, Pr
                          needs_firewall, needs_nginx, partition)
 import harness
 from harness import OURS, REFERENCE, eventually, free_port
-from tls_certs import Authority
-from tls_member import SecureMember, authority_flags
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags
 from v3_client import Answer, Client, done
 
 
@@ -105,8 +105,8 @@ def test_more_streams_than_the_limit(start, closing, limit):
     watches = [closing(client.watch(key)) for key in keys]
     for lease in range(1, len(keys) + 1):
         client.grant(600, lease)
-        renewal = closing(client.stream("LeaseKeepAlive", {"ID": lease})).next()
-        assert not isinstance(renewal, Answer) and (renewal.ID, renewal.TTL) == (lease, 600), renewal
+        keep_alive = closing(client.stream("LeaseKeepAlive", {"ID": lease})).next()
+        assert not isinstance(keep_alive, Answer) and (keep_alive.ID, keep_alive.TTL) == (lease, 600), keep_alive
     # All at once, so that the puts alone exceed the limit, on each connection to the proxy.
     for writer in (client, closing(Client(proxy.client))):
         with concurrent.futures.ThreadPoolExecutor(len(keys)) as threads:
@@ -163,10 +163,10 @@ def test_write_with_a_lost_response_is_not_retried(start, closing, route):
 def test_certificate_while_users_are_added(tmp_path, closing):
     """Each new user raises the auth revision, and the member rejects the writes that are in flight
     with "revision of auth store is old". They have not been applied, so etcdctl retries them."""
-    authority = Authority(tmp_path, "ca")
-    server = authority.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-    user = authority.leaf("app")
-    member = closing(SecureMember("infra0", client_flags=authority_flags(authority, server),
+    ca = CA(tmp_path, "ca")
+    server = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    user = ca.leaf("app")
+    member = closing(SecureMember("infra0", client_flags=tls_flags(ca, server),
                                   flags=CHEAP_PASSWORDS))
     observer = closing(Observer(member.start().wait_ready()))
     observer.enable_users("app")
@@ -180,7 +180,7 @@ def test_certificate_while_users_are_added(tmp_path, closing):
         adding = [threads.submit(add_users) for _ in range(2)]
         try:
             for number in range(40):
-                put = closing(Command(OURS, [member.secure], f"--cacert={authority.cert}",
+                put = closing(Command(OURS, [member.secure], f"--cacert={ca.cert}",
                                       f"--cert={user.cert}", f"--key={user.key}",
                                       "put", f"key/{number}", "v"))
                 assert put.wait() == 0, put
@@ -211,8 +211,8 @@ def test_keep_alive_does_not_wait_for_a_stopped_leader(closing):
     leader = cluster.leader()
     leader.pause()
     try:
-        with client.stream("LeaseKeepAlive", {"ID": lease}) as renewals:
-            response = renewals.next(PATIENCE)
+        with client.stream("LeaseKeepAlive", {"ID": lease}) as keep_alives:
+            response = keep_alives.next(PATIENCE)
             assert not isinstance(response, Answer) and response.TTL == 600, response
     finally:
         leader.resume()

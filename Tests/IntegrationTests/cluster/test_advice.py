@@ -58,7 +58,7 @@ def kill_after_commit(member, text=f"value-{V3_KEYS - 1}-"):
     member.kill()
 
 
-def damage_log(folder, text, truncates=False):
+def corrupt_wal(folder, text, truncates=False):
     """Corrupts the record that contains this text, or truncates the WAL there."""
     (segment,) = pathlib.Path(folder).glob("*.wal")
     with open(segment, "r+b") as file:
@@ -113,7 +113,7 @@ def test_corrupted_wal(start, tmp_path, text, truncates, flags, v2_keys):
     member = start(flags=flags)
     fill_both(member)
     kill_after_commit(member)
-    damage_log(f"{member.data_dir}/member/wal", text, truncates)
+    corrupt_wal(f"{member.data_dir}/member/wal", text, truncates)
     advice = refusal(member)
     assert "only member" in advice and "Replace this member" not in advice and "loses any later ones" in advice
     tools_agree(member, advice)
@@ -123,17 +123,17 @@ def test_corrupted_wal(start, tmp_path, text, truncates, flags, v2_keys):
 
 def test_corrupted_wal_ahead_of_the_database(start, tmp_path):
     """The corrupted write and all later ones are lost, so their revisions must not be used again."""
-    log = tmp_path / "the log"
-    member = start(flags=["--wal-dir", str(log)])
+    wal = tmp_path / "the log"
+    member = start(flags=["--wal-dir", str(wal)])
     kill_after_commit(member, member.client)
     older = database(member).read_bytes()
     fill_both(member.start().wait_ready())
     member.kill()
     database(member).write_bytes(older)
-    damage_log(log, "value-95-")
+    corrupt_wal(wal, "value-95-")
     advice = refusal(member)
     assert "of which the WAL shows 5" in advice
-    tools_agree(member, advice, "--wal-dir", str(log))
+    tools_agree(member, advice, "--wal-dir", str(wal))
     assert counts(follow(advice, member, tmp_path)) == (V2_KEYS, 95, BILLION + 96)
     assert_recovered([member], keys(95))
 
@@ -259,19 +259,19 @@ def overwrite_v2_key(member):
     database(member).write_bytes(database(member).read_bytes().replace(b"second-3-", b"Second-3-"))
 
 
-@pytest.mark.parametrize("damage, flags", [
+@pytest.mark.parametrize("corrupt, flags", [
     (overwrite_head, []), (overwrite_leaves, []), (overwrite_head, ["--snapshot-count", "12"]),
     (lambda member: database(member).unlink(), ["--snapshot-count", "12"]),
     (overwrite_v2_key, ["--snapshot-count", "12"]),
 ], ids=["head", "leaves", "with snapshots", "missing", "v2 keys"])
 @pytest.mark.long_except("leaves", "missing")
-def test_corrupted_database(start, tmp_path, damage, flags):
+def test_corrupted_database(start, tmp_path, corrupt, flags):
     """The WAL is complete, so nothing is lost, even after another crash."""
     member = start(flags=[*flags, "--auto-repair=false"])
     fill_both(member)
     expected = counts(member)
     member.terminate()
-    damage(member)
+    corrupt(member)
     advice = refusal(member)
     assert "loses no write" in advice and "restore" not in advice
     tools_agree(member, advice)
@@ -329,7 +329,7 @@ def test_members_of_a_cluster(closing, tmp_path):
     kill_after_commit(member)
     for other in cluster.alive():
         other.kill()
-    damage_log(f"{member.data_dir}/member/wal", "value-95-")
+    corrupt_wal(f"{member.data_dir}/member/wal", "value-95-")
     assert re.search("Replace this member.*troubleshooting.md#damaged", refusal(member))
     advice = checked(member)["alternative"]
     assert "no member has intact files" in advice and "snapshot restore" in advice

@@ -66,26 +66,26 @@ def test_no_space_ends_after_the_removal_of_its_member(closing):
 
 def test_majority_names_a_corrupted_leader(closing):
     cluster = closing(harness.Cluster(3, flags=["--compare-interval=0"])).start()
-    damaged, *healthy = cluster.members
-    with Client(damaged.client) as client:
+    corrupted, *healthy = cluster.members
+    with Client(corrupted.client) as client:
         client.put("account", "balance=1000")
-    damaged.terminate()
-    database = pathlib.Path(damaged.data_dir, "member/snap/db")
+    corrupted.terminate()
+    database = pathlib.Path(corrupted.data_dir, "member/snap/db")
     content = bytearray(database.read_bytes().replace(b"balance=1000", b"balance=9000"))
     # Without the stamps in its meta pages the file has no checksums, as if etcd had written it.
     content[80:96] = content[4096 + 80:4096 + 96] = bytes(16)
     database.write_bytes(content)
-    damaged.start(extra=["--corrupt-check-time=1s"]).wait_ready()
+    corrupted.start(extra=["--corrupt-check-time=1s"]).wait_ready()
 
     # The check at startup spares a member that agrees with the majority.
     healthy[0].terminate()
     healthy[0].start(extra=["--feature-gates=InitialCorruptCheck=true"])
     harness.eventually(lambda: "other members differ from the majority" in healthy[0].current_log(), 30,
-                       "the check at the start")
+                       "the check at startup")
 
-    lead(cluster, damaged)
+    lead(cluster, corrupted)
     harness.eventually(lambda: alarms(healthy[0]), 30, "the alarm")
-    assert alarms(healthy[0]) == [damaged.id()]
+    assert alarms(healthy[0]) == [corrupted.id()]
     report = json.loads(harness.run(
         [harness.OURS, "diagnose", "-w", "json", "--endpoints", healthy[0].client]).stdout)
     assert "the keys of infra0 differ from those of the majority" in [

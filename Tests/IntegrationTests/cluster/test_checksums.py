@@ -36,7 +36,7 @@ def with_account(member):
     return member.start().wait_ready()
 
 
-def damage(path, zeroes_page=False):
+def corrupt(path, zeroes_page=False):
     """Changes the file in place, so that a running member sees it."""
     places = [match.start() for match in re.finditer(b"balance=1000", path.read_bytes())]
     assert places
@@ -101,7 +101,7 @@ def test_change_under_a_running_member(start, use):
     member = with_account(start(flags=["--scrub-interval=0", "--auto-repair=false"]))
     with Client(member.client) as client:
         assert client.value("account") == b"balance=1000"
-        damage(database(member))
+        corrupt(database(member))
         use(client)
     assert member.wait_exit() == 1 and "wrong checksum" in member.log()
     checked = tool("check", "--data-dir", member.data_dir)
@@ -112,8 +112,8 @@ def test_change_under_a_running_member(start, use):
 def test_scrub_finds_a_zeroed_page(start, pattern, reason):
     member = with_account(start(flags=SCRUB))
     await_scrub(member)
-    damage(next(pathlib.Path(member.data_dir, "member").glob(pattern)), zeroes_page=True)
-    harness.eventually(lambda: reason in member.log(), 120, "the finding")
+    corrupt(next(pathlib.Path(member.data_dir, "member").glob(pattern)), zeroes_page=True)
+    harness.eventually(lambda: reason in member.log(), 120, "the report of the corruption")
 
 
 def test_lost_snapshot_file_is_saved_again(start):
@@ -130,7 +130,7 @@ def test_lost_snapshot_file_is_saved_again(start):
         for file in folder.glob("*.snap"):
             file.unlink(missing_ok=True)
         return "snapshot file is corrupted" in member.log()
-    harness.eventually(is_missed, 120, "the finding")
+    harness.eventually(is_missed, 120, "the report of the corruption")
     harness.eventually(lambda: member.put("/key", "value").status == 200 and list(folder.glob("*.snap")),
                        60, "a new file")
     await_scrub(member)
@@ -179,5 +179,5 @@ def test_migration_and_rollback_raise_no_false_alarm(start, reference):
             await_scrub(member)
     member.terminate()
     # The page that etcd has written now has a checksum.
-    damage(database(member))
+    corrupt(database(member))
     assert member.start(["--auto-repair=false"]).wait_exit() == 1 and "wrong checksum" in member.current_log()

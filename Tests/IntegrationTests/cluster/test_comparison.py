@@ -14,7 +14,7 @@ import pytest
 import harness
 import rawhttp
 import releases
-from damage import restore, wait_for_log
+from corruption import restore, wait_for_log
 from recovery import assert_recovered
 from v3_client import Client
 
@@ -25,7 +25,7 @@ SECONDS = float(os.environ.get("ETCD_SWIFT_FALSE_ALARM_SECONDS", "0"))
 OURS = releases.OURS[0]
 AGREES = "the keys agree with those of the majority"
 OLD_CLUSTER = "data conflicts with that of its peers"
-FINDINGS = ("inconsistency", "damage", "repair")
+ALARM_WORDS = ("inconsistency", "damage", "repair")
 OFTEN = ["--compare-interval=200ms"]
 
 
@@ -173,4 +173,4 @@ def test_no_false_alarm(closing, etcd):
     assert steady.id() == identity
     for path in logs:
         with open(path) as log:
-            assert not [line for line in log if any(word in line for word in FINDINGS)]
+            assert not [line for line in log if any(word in line for word in ALARM_WORDS)]

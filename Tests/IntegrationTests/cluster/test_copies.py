@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 import harness
-from damage import FilledCluster, fill
+from corruption import FilledCluster, fill
 from recovery import assert_recovered
 from test_join import isolated
 from v3_reference import ETCD35, HAVE35, WHY35

@@ -6,13 +6,13 @@ import os
 import pytest
 
 import harness
-from discovering import (NameServer, Proxy, Seeker, dialect, ended, form, new_token, register,
+from discovering import (NameServer, Proxy, Seeker, logger_flags, ended, bootstrap, new_token, register,
                          service_records, v2_token, wait_for_line)
 from harness import OURS, REFERENCE, free_port, run
 from notify_socket import NotifySocket
 from recovery import assert_recovered
-from tls_certs import Authority
-from tls_member import SecureMember, authority_flags
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags
 from v3_reference import ETCD35
 
 PROGRAMS = {"ours": OURS, "3.4": REFERENCE, "3.5": ETCD35}
@@ -29,7 +29,7 @@ def seekers(closing):
     def make(count, flags, program="ours", prefix="n"):
         binaries = [PROGRAMS[p] for p in ([program] * count if isinstance(program, str)
                                           else program)]
-        return [closing(Seeker(f"{prefix}{number}", flags + dialect(binary), binary))
+        return [closing(Seeker(f"{prefix}{number}", flags + logger_flags(binary), binary))
                 for number, binary in enumerate(binaries)]
     return make
 
@@ -51,7 +51,7 @@ def directory():
 def test_three_members_find_each_other_by_a_v2_token(start, seekers, service, mix):
     url = v2_token(start(binary=PROGRAMS[service]), 3)
     members = seekers(3, ["--discovery", url], mix)
-    form(members)
+    bootstrap(members)
     cluster = {m.request("GET", "/v2/members").header("X-Etcd-Cluster-ID") for m in members}
     assert len(cluster) == 1
 
@@ -61,7 +61,7 @@ def test_a_v2_token_is_made_by_one_command(start, seekers):
     flags = new_token("--size", "2", "--protocol", "v2", "--endpoints",
                       f"http://127.0.0.1:{free_port()},{service.client}")
     assert flags[0] == "--discovery" and flags[1].startswith(service.client)
-    form(seekers(2, flags))
+    bootstrap(seekers(2, flags))
 
 
 FAILURES = {
@@ -131,7 +131,7 @@ def test_a_member_without_its_data_is_a_duplicate(start, seekers, program):
 def test_a_member_with_data_skips_discovery(start, seekers, program):
     service = start()
     member = seekers(1, ["--discovery", v2_token(service, 1)], program)[0]
-    form([member])
+    bootstrap([member])
     member.kill()
     service.kill()
     assert_recovered([member.start()], {})
@@ -171,13 +171,13 @@ def test_the_systemd_timeout_is_extended_during_discovery(start, seekers, tmp_pa
 
 
 @pytest.fixture
-def authority(tmp_path):
-    return Authority(tmp_path, "ca")
+def ca(tmp_path):
+    return CA(tmp_path, "ca")
 
 
-def secure_service(closing, authority, binary=None, extra=()):
-    pair = authority.leaf("service", san="IP:127.0.0.1,DNS:localhost",
-                          usage="serverAuth,clientAuth")
+def secure_service(closing, ca, binary=None, extra=()):
+    pair = ca.leaf("service", san="IP:127.0.0.1,DNS:localhost",
+                   usage="serverAuth,clientAuth")
     # With a trusted CA, the service would require client certificates.
     flags = ["--cert-file", pair.cert, "--key-file", pair.key, *extra]
     return closing(SecureMember("service", binary, client_flags=flags)).start().wait_ready()
@@ -185,28 +185,28 @@ def secure_service(closing, authority, binary=None, extra=()):
 
 @programs
 @pytest.mark.parametrize("secure", [False, True], ids=["http", "https"])
-def test_discovery_through_an_http_proxy(closing, seekers, authority, program, secure):
-    service = secure_service(closing, authority)
+def test_discovery_through_an_http_proxy(closing, seekers, ca, program, secure):
+    service = secure_service(closing, ca)
     url = v2_token(service, 1)
     if secure:
         url = url.replace(service.client, service.secure)
     proxy = closing(Proxy())
     member = seekers(1, ["--discovery", url, "--discovery-proxy", proxy.url], program)[0]
-    member.environment = {"SSL_CERT_FILE": authority.cert}
-    form([member])
+    member.environment = {"SSL_CERT_FILE": ca.cert}
+    bootstrap([member])
     if secure:
         assert set(proxy.seen) == {"CONNECT " + service.secure.removeprefix("https://")}
     else:
         assert f"GET {url}/_config/size" in [line.split("?")[0] for line in proxy.seen]
 
 
-def test_a_rejection_by_the_http_proxy_is_reported(closing, seekers, authority):
-    service = secure_service(closing, authority)
+def test_a_rejection_by_the_http_proxy_is_reported(closing, seekers, ca):
+    service = secure_service(closing, ca)
     url = v2_token(service, 1).replace(service.client, service.secure)
     proxy = closing(Proxy())
     member = seekers(1, ["--discovery", url, "--discovery-proxy",
                          f"http://127.0.0.1:{proxy.port}"])[0]
-    member.environment = {"SSL_CERT_FILE": authority.cert}
+    member.environment = {"SSL_CERT_FILE": ca.cert}
     member.start()
     wait_for_line(member, f"proxy 127.0.0.1:{proxy.port} rejected CONNECT: 407")
 
@@ -248,7 +248,7 @@ def test_three_members_find_each_other_by_a_v3_token(start, seekers, service):
                                                              server.client]
     # The first endpoint has no server.
     flags[3] = f"127.0.0.1:{free_port()},{server.client}"
-    form(seekers(3, flags))
+    bootstrap(seekers(3, flags))
 
 
 V3_FAILURES = {
@@ -282,32 +282,32 @@ def test_an_unusable_v3_token_is_reported(directory, seekers, case):
 
 @pytest.mark.parametrize("service", ["ours", "3.4"])
 @pytest.mark.long_except("ours")
-def test_a_v3_service_with_tls_and_users(closing, seekers, authority, service):
-    server = secure_service(closing, authority, PROGRAMS[service])
-    environment = {"ETCDCTL_API": "3", "ETCDCTL_CACERT": authority.cert}
+def test_a_v3_service_with_tls_and_users(closing, seekers, ca, service):
+    server = secure_service(closing, ca, PROGRAMS[service])
+    environment = {"ETCDCTL_API": "3", "ETCDCTL_CACERT": ca.cert}
     for words in (["user", "add", "root:secret"], ["user", "grant-role", "root", "root"],
                   ["auth", "enable"]):
         done = run(["etcdctl", "--endpoints", server.secure, *words], environment=environment)
         assert done.returncode == 0, done.stderr
-    access = ["--cacert", authority.cert, "--user", "root:secret"]
+    access = ["--cacert", ca.cert, "--user", "root:secret"]
     token = new_token("--size", "2", "--endpoints", server.secure, *access)
-    flags = token + ["--discovery-cacert", authority.cert, "--discovery-insecure-transport=false"]
+    flags = token + ["--discovery-cacert", ca.cert, "--discovery-insecure-transport=false"]
     refused = seekers(1, flags + ["--discovery-user", "root", "--discovery-password", "wrong"])[0]
     result, log = ended(refused)
     assert result == 1
     assert "authentication failed, invalid user ID or password" in log
     assert "wrong" not in log.split("\n", 1)[1]
-    form(seekers(2, flags + ["--discovery-user", "root:secret"]))
+    bootstrap(seekers(2, flags + ["--discovery-user", "root:secret"]))
 
 
 def test_a_v3_service_with_an_untrusted_certificate_is_rejected(closing, seekers,
-                                                                         authority, tmp_path):
-    server = secure_service(closing, authority)
+                                                                         ca, tmp_path):
+    server = secure_service(closing, ca)
     token = new_token("--size", "1", "--endpoints", server.secure, "--insecure-skip-tls-verify")
     member = seekers(1, token)[0].start()
     wait_for_line(member, "x509: certificate signed by unknown authority")
     member.kill()
-    form(seekers(1, token + ["--discovery-insecure-skip-tls-verify"]))
+    bootstrap(seekers(1, token + ["--discovery-insecure-skip-tls-verify"]))
 
 
 def test_discovery_new_reports_errors():
@@ -345,19 +345,19 @@ def test_three_members_find_each_other_by_dns(names, seekers, mix, suffix):
     members = seekers(3, named_flags(*more), mix)
     service = f"etcd-server-{suffix}" if suffix else "etcd-server"
     names(service_records(members, service=service), members)
-    form(members, by_dns=True)
+    bootstrap(members, by_dns=True)
 
 
 @programs
-def test_three_members_find_each_other_by_dns_with_tls(names, seekers, authority, program):
-    pair = authority.leaf("peer", usage="serverAuth,clientAuth",
-                          san="IP:127.0.0.1,DNS:m0.example.test,DNS:m1.example.test,"
+def test_three_members_find_each_other_by_dns_with_tls(names, seekers, ca, program):
+    pair = ca.leaf("peer", usage="serverAuth,clientAuth",
+                   san="IP:127.0.0.1,DNS:m0.example.test,DNS:m1.example.test,"
                               "DNS:m2.example.test")
-    members = seekers(3, named_flags(*authority_flags(authority, pair, peer=True)), program)
+    members = seekers(3, named_flags(*tls_flags(ca, pair, peer=True)), program)
     for member in members:
         member.peer = f"https://127.0.0.1:{free_port()}"
     names(service_records(members, service="etcd-server-ssl"), members)
-    form(members, by_dns=True)
+    bootstrap(members, by_dns=True)
 
 
 @dns_programs

@@ -14,7 +14,7 @@ import pytest
 
 import harness
 import releases
-from damage import wait_for_log
+from corruption import wait_for_log
 from random_requests import PERMISSIONS, READ, RandomRequests, get, grant, nested, put
 from recovery import assert_recovered
 from v3_client import Client, done

@@ -13,7 +13,7 @@ from v3_client import Client, done
 
 ETCD = Release("3.8", os.path.join(os.environ.get("ETCD_REFERENCE_3_8", "/nowhere"), "etcd"), "")
 PROGRAM = OURS[0]
-SHORT_LOG = ["--snapshot-count", "20", "--snapshot-catchup-entries", "5"]
+SHORT_RAFT_LOG = ["--snapshot-count", "20", "--snapshot-catchup-entries", "5"]
 pytestmark = pytest.mark.skipif(not PROGRAM.available, reason="needs our program")
 needs_etcd = pytest.mark.skipif(not ETCD.available, reason="needs the program of etcd 3.8")
 
@@ -50,7 +50,7 @@ def check(cluster, member):
 
 def test_without_snapshot_files():
     """The WAL has a gap before a received snapshot, and the snapshot file is missing, as etcd 3.8 leaves it."""
-    with harness.Cluster(3, flags=SHORT_LOG) as cluster:
+    with harness.Cluster(3, flags=SHORT_RAFT_LOG) as cluster:
         member = cluster.followers()[0]
         member.put("/kept", "1")
         lag_behind(cluster, member, cluster.leader())
@@ -89,7 +89,7 @@ def remove_data(path):
 def test_crash_after_an_empty_snapshot(is_installed):
     """The member crashes below cluster version 3.6, before or after the received database has replaced the old one.
     Only a corrupted snapshot file prevents the startup, because it may have contained v2 keys."""
-    with harness.Cluster(3, flags=[*SHORT_LOG, "--emulated-version", "3.5"]) as cluster:
+    with harness.Cluster(3, flags=[*SHORT_RAFT_LOG, "--emulated-version", "3.5"]) as cluster:
         member, leader = cluster.followers()[0], cluster.leader()
         snap = pathlib.Path(member.data_dir, "member/snap")
         member.terminate()
@@ -118,7 +118,7 @@ def test_crash_after_an_empty_snapshot(is_installed):
 
 @needs_etcd
 def test_snapshot_from_leader():
-    with harness.Cluster(3, flags=SHORT_LOG) as cluster:
+    with harness.Cluster(3, flags=SHORT_RAFT_LOG) as cluster:
         member, _, leader = cluster.members
         member.put("/kept", "1")
         replace(leader, ETCD)
@@ -132,7 +132,7 @@ def test_snapshot_from_leader():
 @needs_etcd
 def test_switch_to_etcd_and_back():
     """etcd 3.8 runs on our data directory, receives a snapshot, and takes further snapshots."""
-    with harness.Cluster(3, flags=SHORT_LOG) as cluster:
+    with harness.Cluster(3, flags=SHORT_RAFT_LOG) as cluster:
         member, _, leader = cluster.members
         member.put("/kept", "1")
         replace(member, ETCD)
@@ -144,7 +144,7 @@ def test_switch_to_etcd_and_back():
 @needs_etcd
 def test_switch_of_the_only_member_to_etcd_and_back(start):
     """3.8 raises the cluster version, which must be lowered again."""
-    member = start(flags=SHORT_LOG)
+    member = start(flags=SHORT_RAFT_LOG)
     member.put("/kept", "1")
     replace(member, ETCD)
     harness.eventually(lambda: member.cluster_version() == "3.8.0", 30, "cluster version 3.8")

@@ -11,11 +11,11 @@ import pytest
 
 import harness
 import rawhttp
-from damage import FilledCluster, fill
+from corruption import FilledCluster, fill
 from recovery import assert_recovered
 from releases import GO, Writes, agree
-from tls_certs import Authority
-from tls_member import SecureMember, authority_flags
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags
 from v3_client import Client, credentials, done
 from v3_reference import ETCD35, HAVE35, WHY35
 
@@ -110,11 +110,11 @@ def test_grow(newcomer):
 @pytest.mark.parametrize("way", ["password", "certificate"])
 def test_tls_and_users(closing, tmp_path, way):
     """The client port and the peer port require mTLS, and only root may change the membership."""
-    authority = Authority(tmp_path, "authority")
-    pair = authority.leaf("member", cn="root" if way == "certificate" else "",
-                          san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-    files = {"client_flags": authority_flags(authority, pair),
-             "peer_flags": authority_flags(authority, pair, peer=True)}
+    ca = CA(tmp_path, "authority")
+    pair = ca.leaf("member", cn="root" if way == "certificate" else "",
+                   san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    files = {"client_flags": tls_flags(ca, pair),
+             "peer_flags": tls_flags(ca, pair, peer=True)}
     first = closing(SecureMember("first", **files)).start().wait_ready()
     keys = fill(first, 2)
     with Client(first.client) as client:
@@ -130,7 +130,7 @@ def test_tls_and_users(closing, tmp_path, way):
         assert names(first) == ["first"]
         (tmp_path / "password").write_text("secret\n")
         member.flags += ["--join-user", "root", "--join-password-file", str(tmp_path / "password")]
-    assert_recovered([member.start(), first], keys, tls=credentials(authority, pair), user=ROOT)
+    assert_recovered([member.start(), first], keys, tls=credentials(ca, pair), user=ROOT)
 
 
 @pytest.mark.parametrize("keeps_data", [True, False])
@@ -381,10 +381,10 @@ def test_killed_while_replacing(newcomer):
 def test_replace_with_tls_and_users(closing, tmp_path, binary):
     """Three of four members run, and the learner is killed while it joins. Our members accept the learner before the
     lost member is removed."""
-    authority = Authority(tmp_path, "authority")
-    pair = authority.leaf("member", cn="root", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-    files = {"client_flags": authority_flags(authority, pair),
-             "peer_flags": authority_flags(authority, pair, peer=True)}
+    ca = CA(tmp_path, "authority")
+    pair = ca.leaf("member", cn="root", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    files = {"client_flags": tls_flags(ca, pair),
+             "peer_flags": tls_flags(ca, pair, peer=True)}
     cluster = closing(FilledCluster(0))
     cluster.members = [SecureMember(name, binary, **files) for name in "abcd"]
     for member in cluster.members:
@@ -400,7 +400,7 @@ def test_replace_with_tls_and_users(closing, tmp_path, binary):
     member.start()
     harness.eventually(lambda: "ready to serve client requests" in member.log(), 60, "a learner")
     member.kill()
-    assert_joined(cluster, member.start(), tls=credentials(authority, pair), user=ROOT)
+    assert_joined(cluster, member.start(), tls=credentials(ca, pair), user=ROOT)
 
 
 @pytest.mark.long

@@ -3,7 +3,7 @@
 import pytest
 
 import harness
-from damage import FilledCluster
+from corruption import FilledCluster
 from test_join import assert_joined, newcomer, votes  # noqa: F401 (a fixture)
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no --join")

@@ -6,7 +6,7 @@ import pytest
 
 import documents
 import harness
-from damage import FilledCluster
+from corruption import FilledCluster
 from recovery import assert_recovered
 from v3_client import Client
 

@@ -8,7 +8,7 @@ import pytest
 
 import content
 import harness
-from damage import fill
+from corruption import fill
 from leadership import make_leader
 from recovery import assert_recovered
 from watching import Watch
@@ -16,7 +16,7 @@ from watching import Watch
 GO, US = harness.REFERENCE, harness.OURS
 MIXES = {"two of etcd, one of us": [GO, GO, US], "two of us, one of etcd": [US, US, GO]}
 # 3.4 keeps 5000 entries for slow followers beyond a snapshot.
-BEYOND_THE_LOG = 5600
+BEYOND_RAFT_LOG = 5600
 
 pytestmark = pytest.mark.skipif(not os.access(GO, os.X_OK), reason="needs etcd 3.4")
 
@@ -77,8 +77,8 @@ def test_same_tree(cluster):
     cluster.write_anywhere("/same/mark", "1")
     harness.eventually(lambda: all(
         member.get("/expiring").status == 404 for member in cluster.members), 10, "expiry")
-    pictures = [content.picture(member) for member in cluster.members]
-    assert pictures[0] == pictures[1] == pictures[2]
+    states = [content.visible_state(member) for member in cluster.members]
+    assert states[0] == states[1] == states[2]
 
 
 @pytest.mark.long_except("two of us, one of etcd")
@@ -118,14 +118,14 @@ def test_snapshot_transfer(sender, receiver):
         three.members[0].put("/before", "1")
         late.kill()
         content.fill(three.members[0].address)
-        content.bulk(three.leader().address, "/bulk", BEYOND_THE_LOG)
+        content.bulk(three.leader().address, "/bulk", BEYOND_RAFT_LOG)
         late.start().wait_ready()
-        last = f"v{BEYOND_THE_LOG - 1}"
-        key = f"/bulk/{(BEYOND_THE_LOG - 1) % 1000}"
+        last = f"v{BEYOND_RAFT_LOG - 1}"
+        key = f"/bulk/{(BEYOND_RAFT_LOG - 1) % 1000}"
         harness.eventually(lambda: late.get(key).json().get("node", {}).get("value") == last, 30,
                            "the snapshot")
         three.write_anywhere("/mark", "1")
-        assert content.picture(late) == content.picture(three.members[0])
+        assert content.visible_state(late) == content.visible_state(three.members[0])
         late.kill()
         late.start().wait_ready()
         assert late.value(key) == last

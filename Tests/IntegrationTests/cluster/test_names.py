@@ -7,11 +7,11 @@ import time
 import pytest
 
 import harness
-from damage import FilledCluster
+from corruption import FilledCluster
 from named_members import Pod, Zone
 from recovery import assert_recovered
-from tls_certs import Authority
-from tls_member import authority_flags
+from tls_certs import CA
+from tls_member import tls_flags
 from v3_reference import ETCD35, HAVE35, WHY35
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
@@ -40,10 +40,10 @@ def pods(closing, zone):
 
 def with_tls(cluster, directory):
     """Each member checks by DNS that a peer's certificate names the address it connects from."""
-    authority = Authority(directory, "authority")
+    ca = CA(directory, "authority")
     for pod in cluster.members:
-        pair = authority.leaf(pod.name, san=f"DNS:{pod.host}", usage="serverAuth,clientAuth")
-        pod.flags = authority_flags(authority, pair, peer=True)
+        pair = ca.leaf(pod.name, san=f"DNS:{pod.host}", usage="serverAuth,clientAuth")
+        pod.flags = tls_flags(ca, pair, peer=True)
         # The source of all connections over loopback.
         pod.ip = "127.0.0.1"
         pod.client = f"http://{pod.ip}:{pod.ports[1]}"

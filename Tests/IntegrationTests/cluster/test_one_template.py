@@ -11,8 +11,8 @@ import harness
 import rawhttp
 from named_members import Pod, Zone
 from recovery import assert_recovered
-from tls_certs import Authority
-from tls_member import SecureMember, authority_flags
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no state auto")
@@ -61,7 +61,7 @@ def logs(member, text, action=None):
     harness.eventually(lambda: member.log().count(text) > before, SECONDS, text, pause=0.2)
 
 
-def has_log(member):
+def has_wal(member):
     return os.path.exists(f"{member.data_dir}/member/wal")
 
 
@@ -74,7 +74,7 @@ def call(member, method, **fields):
     return harness.eventually(attempt, SECONDS, method, pause=0.2)[0]
 
 
-def form(members):
+def bootstrap(members):
     serve(members, [])
     call(members[0], "Put", key="kept")
     for member in members:
@@ -92,8 +92,8 @@ def test_any_order(three, order):
         assert f"{three[order[2]].name}: {three[order[2]].peer}" in member.log()
         assert rawhttp.request(probes, "GET", "/livez").status == 200
         assert rawhttp.request(probes, "GET", "/readyz").status == 503
-    assert not any(map(has_log, three))
-    form(three)
+    assert not any(map(has_wal, three))
+    bootstrap(three)
     assert not any("removed the lost member" in member.log() for member in three)
     assert b"etcd_server_has_leader" in rawhttp.request(probes, "GET", "/metrics").body
 
@@ -105,7 +105,7 @@ def test_whole_life(closing, tmp_path):
     zone = closing(Zone(tmp_path))
     ports = harness.free_port(), harness.free_port()
     five = [closing(Pod(zone, number, ports, "http")) for number in range(5)]
-    three, keys = form(configure(five[:3])), ["kept"]
+    three, keys = bootstrap(configure(five[:3])), ["kept"]
     for member in three:
         former = member.id()
         call(member, "Put", key=former)
@@ -128,7 +128,7 @@ def test_whole_life(closing, tmp_path):
 
 def test_two_volumes_missing(three):
     """The two empty members must not bootstrap, whether the third member is down or runs without a quorum."""
-    survivor, unmounted, deleted = form(three)
+    survivor, unmounted, deleted = bootstrap(three)
     for member in three:
         member.kill()
     os.rename(unmounted.data_dir, f"{unmounted.directory}/volume")
@@ -136,7 +136,7 @@ def test_two_volumes_missing(three):
     for member in (unmounted, deleted):
         logs(member, "only when all of them run without data")
     logs(deleted, "cannot join yet", survivor.start)
-    assert not has_log(unmounted) and not has_log(deleted)
+    assert not has_wal(unmounted) and not has_wal(deleted)
     wipe(unmounted)
     os.rename(f"{unmounted.directory}/volume", unmounted.data_dir)
     serve(three, ["kept"])
@@ -144,7 +144,7 @@ def test_two_volumes_missing(three):
 
 def test_volume_that_returns(three):
     """The member has replaced itself meanwhile, so the volume has a removed ID."""
-    member = form(three)[0]
+    member = bootstrap(three)[0]
     member.kill()
     os.rename(member.data_dir, f"{member.directory}/volume")
     serve(three, ["kept"])
@@ -156,47 +156,47 @@ def test_volume_that_returns(three):
 
 def test_id_that_may_have_voted(three, closing):
     """One member lists an ID as never started. That is no proof, because this member may have missed the startup."""
-    witness, *others = form(three)
+    witness, *others = bootstrap(three)
     added = closing(harness.Member("added"))
     call(witness, "MemberAdd", peerURLs=[added.peer])
     for member in others:
         member.kill()
     four = configure([*three, added])
     logs(added, "too few members respond")
-    assert not has_log(added)
+    assert not has_wal(added)
     serve(four, ["kept"])
 
 
 def test_removed_member_stays_away(three):
-    *others, member = form(three)
+    *others, member = bootstrap(three)
     number = member.id()
     member.kill()
     harness.settled(lambda: others[0].remove_member(number))
     serve(others, ["kept"])
     assert member.start().wait_exit() == 3
-    assert has_log(member)
+    assert has_wal(member)
     assert all(other.alive() for other in others)
     serve(others, ["kept"])
 
 
 def test_tls_and_users(closing, tmp_path):
     """One member grows to three, which needs the password of root, and one replaces itself."""
-    authority = Authority(tmp_path, "authority")
-    pair = authority.leaf("member", cn="", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    ca = CA(tmp_path, "authority")
+    pair = ca.leaf("member", cn="", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
     password = tmp_path / "password"
     password.write_text("wrong")
     first, second, _ = members = [closing(SecureMember(
-        name, client_flags=authority_flags(authority, pair),
-        peer_flags=authority_flags(authority, pair, peer=True),
+        name, client_flags=tls_flags(ca, pair),
+        peer_flags=tls_flags(ca, pair, peer=True),
         flags=["--join-user=root", f"--join-password-file={password}", "--bcrypt-cost=4"]))
         for name in "abc"]
-    form(configure([first]))
+    bootstrap(configure([first]))
     call(first, "UserAdd", name="root", password="secret")
     call(first, "UserGrantRole", user="root", role="root")
     call(first, "AuthEnable")
     configure(members)
     logs(second, "Set --join-user and --join-password-file")
-    assert not has_log(second)
+    assert not has_wal(second)
     password.write_text("secret")
     serve(members, ["kept"], user=("root", "secret"))
     former = first.id()
@@ -208,7 +208,7 @@ def test_tls_and_users(closing, tmp_path):
 def test_emptied_with_state_new(three):
     """An emptied member starts while its peers are down. It must not vote, because it would elect the member that lacks
     an acknowledged write."""
-    holder, lagging, emptied = form(configure(three, "new"))
+    holder, lagging, emptied = bootstrap(configure(three, "new"))
     lagging.kill()
     call(holder, "Put", key="acknowledged")
     holder.kill()

@@ -6,7 +6,7 @@ import mmap
 import pytest
 
 import harness
-from damage import REPAIRED, SECONDS, fill, flip, page_size, paths, restore, wait_for_log
+from corruption import REPAIRED, SECONDS, fill, flip, page_size, paths, restore, wait_for_log
 from recovery import assert_recovered
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="runs both programs")
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="runs both pro
 LARGE = 64 << 10
 # etcd has no setting for the page size, but it keeps that of a file that it finds.
 FILE_OF_BBOLT = harness.ROOT / "Tests/Storage/BoltTests/testdata/bbolt-65536.db.gz"
-SHORT_LOG = ["--snapshot-count=5", "--snapshot-catchup-entries=1"]
+SHORT_RAFT_LOG = ["--snapshot-count=5", "--snapshot-catchup-entries=1"]
 
 
 def give_large_pages(member):
@@ -50,7 +50,7 @@ def test_migration_tools_and_rollback(closing, reference, tmp_path):
 @pytest.mark.long_except("to small pages")
 @pytest.mark.parametrize("large", [(0, 1), (2,)], ids=["to small pages", "to large pages"])
 def test_snapshot_with_another_page_size(closing, large):
-    cluster = closing(harness.Cluster(3, flags=SHORT_LOG))
+    cluster = closing(harness.Cluster(3, flags=SHORT_RAFT_LOG))
     for number in large:
         give_large_pages(cluster.members[number])
     first, second, late = cluster.start().members

@@ -6,7 +6,7 @@ import pytest
 
 import harness
 import recovery
-from damage import fill
+from corruption import fill
 from recovery import NotServing, assert_recovered
 from v3_client import Client
 

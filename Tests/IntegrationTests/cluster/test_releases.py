@@ -4,7 +4,7 @@ and 3.7 (support/releases.py)."""
 
 import pytest
 
-import damage
+import corruption
 import examples
 import harness
 import releases
@@ -211,14 +211,14 @@ def test_member_that_was_not_restored(closing, tmp_path, etcd):
     if not etcd.available:
         pytest.skip(f"needs etcd {etcd}")
     source = closing(etcd.member("source")).start().wait_ready()
-    keys = damage.fill(source, 5)
+    keys = corruption.fill(source, 5)
     releases.save(source, tmp_path / "backup")
     *restored, forgotten = closing(etcd.cluster(3)).members
     for member in restored:
         assert etcd.restore(tmp_path / "backup", member)[0] == 0
         member.start()
     restored[0].wait_ready()
-    told = damage.last_entry(releases.OURS[0].run_by(forgotten).start(), damage.KEEPS_FILES)
+    told = corruption.last_entry(releases.OURS[0].run_by(forgotten).start(), corruption.KEEPS_FILES)
     assert told["see"] == "troubleshooting.md#other-data"
     forgotten.terminate()
     examples.run_on_files("keep-data-of-peers", forgotten)

@@ -25,8 +25,8 @@ import examples
 import harness
 import rawhttp
 import releases
-from damage import (LOST_QUORUM, REPAIRED, SECONDS, destroy_database, encoded, fill, flip, has_moved_files,
-                    last_entry, move_leader, overwrite_log_end, paths, put, read, roll_back, save, wait_for_log)
+from corrupt import (LOST_QUORUM, REPAIRED, SECONDS, destroy_database, encoded, fill, flip, has_moved_files,
+                     last_entry, move_leader, overwrite_wal_end, paths, put, read, roll_back, save, wait_for_log)
 from notify_socket import NotifySocket
 from recovery import assert_recovered
 from v3_client import Client, done
@@ -119,7 +119,7 @@ def enable_auth(member):
         done(client.call("AuthEnable"))
 
 
-def damage(cluster, member, kind, is_running):
+def corrupt(cluster, member, kind, is_running):
     """Corrupts a member's data, and returns the seconds until all members have recovered."""
     number, repairs = member.id(), member.current_log().count(REPAIRED)
     if kind == "rollback":
@@ -142,28 +142,28 @@ def damage(cluster, member, kind, is_running):
     if kind != "rollback":
         wait_for_log(member, REPAIRED, repairs + 1)
     cluster.assert_recovered()
-    assert (member.id() == number) == (kind != "log" or is_running)
+    assert (member.id() == number) == (kind != "wal" or is_running)
     return time.monotonic() - began
 
 
 @pytest.mark.long
 def test_under_load(closing):
-    seconds = float(os.environ.get("ETCD_SWIFT_DAMAGE_SECONDS", 0))
+    seconds = float(os.environ.get("ETCD_SWIFT_CORRUPTION_SECONDS", 0))
     # After a snapshot, the member would no longer need the corrupted part of its WAL.
     flags = ["--auto-repair-limit=1000", "--snapshot-count=1000000"]
-    cluster = closing(Three(os.environ.get("ETCD_SWIFT_DAMAGE_PEERS", harness.OURS), flags)).start()
+    cluster = closing(Three(os.environ.get("ETCD_SWIFT_CORRUPTION_PEERS", harness.OURS), flags)).start()
     load = closing(Load(cluster))
     end = time.monotonic() + seconds
-    steps = [("database", True, True), ("log", True, True), ("database", False, False), ("log", False, False)]
+    steps = [("database", True, True), ("wal", True, True), ("database", False, False), ("wal", False, False)]
     while steps or time.monotonic() < end:
         kind, is_running, leads = steps.pop(0) if steps else (
-            CHANCE.choice(["database", "log", "rollback"]), CHANCE.random() < 0.5, CHANCE.random() < 0.3)
+            CHANCE.choice(["database", "wal", "rollback"]), CHANCE.random() < 0.5, CHANCE.random() < 0.3)
         member = CHANCE.choice(cluster.ours)
         if leads:
             cluster.offer_leadership(member)
         role = "leader" if member is cluster.leader() else "follower"
         state = "running" if is_running and kind != "rollback" else "stopped"
-        print(f"{kind} of a {state} {role}: whole after {damage(cluster, member, kind, is_running):.1f} s")
+        print(f"{kind} of a {state} {role}: recovered after {corrupt(cluster, member, kind, is_running):.1f} s")
     load.close()
     print(f"{len(load.acknowledged)} acknowledged writes, {load.reads} checked reads")
     assert load.reads and not load.wrong
@@ -175,8 +175,8 @@ def test_beside_etcd(reference, closing):
     member = cluster.members[0]
     cluster.write_anywhere("/v2", "kept")
     # The repaired WAL cannot rebuild the database, so the member fetches the database from etcd.
-    for kind, is_running in [("log", True), ("database", False), ("log", False)]:
-        damage(cluster, member, kind, is_running)
+    for kind, is_running in [("wal", True), ("database", False), ("wal", False)]:
+        corrupt(cluster, member, kind, is_running)
         assert member.value("/v2") == "kept"
 
 
@@ -285,13 +285,13 @@ def test_beside_etcd_with_a_voter_down(closing):
     keys, number = fill(member, 20), member.id()
     down.kill()
     member.kill()
-    overwrite_log_end(member, b"\xff" * 4096)
+    overwrite_wal_end(member, b"\xff" * 4096)
     member.start()
     assert_recovered(cluster.alive(), keys, only="key", down=[down])
     assert member.id() == number and not has_moved_files(member)
 
     member.kill()
-    flip(member, "log", "value-3-")
+    flip(member, "wal", "value-3-")
     wait_for_log(member.start(), "adds no member while a voter is down")
     assert len(peer.members()) == 5 and not has_moved_files(member)
     down.start()
@@ -319,35 +319,35 @@ def test_volume_is_mounted_while_the_member_waits(closing):
 @pytest.mark.long
 def test_two_corrupted_members(closing):
     cluster = closing(Three()).start()
-    sound, *damaged = cluster.members
-    for member in damaged:
+    intact, *corrupted = cluster.members
+    for member in corrupted:
         cluster.mark(member)
         member.kill()
         destroy_database(member)
-    for member in damaged:
+    for member in corrupted:
         member.start()
-    for member in damaged:
+    for member in corrupted:
         wait_for_log(member, REPAIRED)
     cluster.assert_recovered()
 
     # Both members repair their WALs while they run.
-    value = cluster.mark(*damaged)
-    for member in damaged:
-        flip(member, "log", value)
-    for member in damaged:
+    value = cluster.mark(*corrupted)
+    for member in corrupted:
+        flip(member, "wal", value)
+    for member in corrupted:
         wait_for_log(member, REPAIRED, 2)
     cluster.assert_recovered()
 
-    value = cluster.mark(*damaged)
-    for member in damaged:
+    value = cluster.mark(*corrupted)
+    for member in corrupted:
         member.kill()
-        flip(member, "log", value)
-    for member in damaged:
+        flip(member, "wal", value)
+    for member in corrupted:
         member.start()
-    stopped = harness.eventually(lambda: [each for each in damaged if not each.alive()], SECONDS, "an exit")[0]
+    stopped = harness.eventually(lambda: [each for each in corrupted if not each.alive()], SECONDS, "an exit")[0]
     assert stopped.wait_exit() == 1
-    assert f"recover {sound.name}" in stopped.current_log() and "run: etcd-swift recover" in stopped.current_log()
-    assert all(paths(member, "log") for member in damaged)
+    assert f"recover {intact.name}" in stopped.current_log() and "run: etcd-swift recover" in stopped.current_log()
+    assert all(paths(member, "wal") for member in corrupted)
 
 
 def test_all_databases_after_a_power_failure(closing):
@@ -370,7 +370,7 @@ def test_single_member(start, reference):
     wait_for_log(member.start(), REPAIRED)
     assert_recovered([member], keys, only="key")
     starts = member.log().count("ready to serve client requests")
-    flip(member, "log", "value-3-")
+    flip(member, "wal", "value-3-")
     wait_for_log(member, REPAIRED, 2)
     assert_recovered([member], keys, only="key")
     assert member.log().count("ready to serve client requests") == starts
@@ -395,7 +395,7 @@ def test_corrupted_end_of_every_wal(closing, data, records):
             harness.eventually(lambda: value.encode() in paths(member, "database")[0].read_bytes(), SECONDS, "a commit")
     for member in cluster.members:
         member.kill()
-        overwrite_log_end(member, data, records)
+        overwrite_wal_end(member, data, records)
     for member in cluster.members:
         member.start()
     cluster.members[0].wait_ready(SECONDS)
@@ -411,7 +411,7 @@ def test_short_wal_without_peers(start):
     member = start()
     keys, number = fill(member, 40), member.id()
     member.terminate()
-    overwrite_log_end(member, bytes(4096), 12)
+    overwrite_wal_end(member, bytes(4096), 12)
     assert member.start().wait_exit() == 1 and "troubleshooting.md#damaged" in member.current_log()
     assert "recover --from database" in harness.run([harness.OURS, "check", "--data-dir", member.data_dir]).stdout
     told = harness.run([harness.OURS, "recover", "--from", "database", "--data-dir", member.data_dir], check=True)
@@ -451,7 +451,7 @@ def test_authentication_without_join_credentials(closing):
     def run(*words):
         return harness.run([harness.OURS, *words, "--endpoints", member.client, "--user", "root:secret"]).stdout
     harness.eventually(lambda: "repair-login-missing" in run("diagnose", "-w", "json"), SECONDS, "the finding")
-    flip(member, "log", values[0])
+    flip(member, "wal", values[0])
     wait_for_log(member, REPAIRED)
     flip(member, "database", values[1])
     wait_for_log(member, REPAIRED, 2)
@@ -468,9 +468,9 @@ def test_authentication_without_join_credentials(closing):
     for key in ("damaged", "later", "last"):
         assert "OK" in run("ctl", "put", key, f"{key}-record")
     member.kill()
-    flip(member, "log", "damaged-record")
+    flip(member, "wal", "damaged-record")
     wait_for_log(member.start(), "could not rejoin under a new ID")
-    assert paths(member, "log") and paths(member, "database")[0].exists()
+    assert paths(member, "wal") and paths(member, "database")[0].exists()
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 
 import content
 import harness
-from damage import FilledCluster, fill
+from corruption import FilledCluster, fill
 from recovery import assert_recovered
 
 # A small count, so that a restart reads both a snapshot and the WAL.
@@ -28,16 +28,16 @@ def filled(member, writes=0):
     if writes:
         content.bulk(member.address, "/bulk", writes)
     harness.eventually(lambda: member.get("/expiring").status == 404, 10, "expiry")
-    return content.picture(member)
+    return content.visible_state(member)
 
 
 def index_of(member):
     return int(member.get("/").header("X-Etcd-Index"))
 
 
-@pytest.mark.parametrize("flags", [[], SNAPSHOT_FLAGS], ids=["log", "snapshot"])
+@pytest.mark.parametrize("flags", [[], SNAPSHOT_FLAGS], ids=["wal", "snapshot"])
 @pytest.mark.parametrize("how", ["kill", "term"])
-@pytest.mark.long_except("kill-log", "term-snapshot")
+@pytest.mark.long_except("kill-wal", "term-snapshot")
 def test_restart_keeps_everything(start, how, flags):
     member = start(flags=flags)
     keys = fill(member, 2)
@@ -47,11 +47,11 @@ def test_restart_keeps_everything(start, how, flags):
     for _ in range(2):
         stop(member, how)
         assert_recovered([member.start()], keys)
-        assert content.picture(member) == before
+        assert content.visible_state(member) == before
         assert member.members() == identity
         assert index_of(member) >= index
         index = int(member.put("/after", "1").header("X-Etcd-Index"))
-        before = content.picture(member)
+        before = content.visible_state(member)
     if flags:
         snap = os.path.join(member.data_dir, "member", "snap")
         assert any(name.endswith(".snap") for name in os.listdir(snap))
@@ -109,7 +109,7 @@ def test_separate_wal_directory(start, tmp_path, is_link):
     assert wal.is_symlink() == is_link
     member.kill()
     assert_recovered([member.start()], keys)
-    assert content.picture(member) == before
+    assert content.visible_state(member) == before
 
 
 @pytest.mark.smoke
@@ -142,9 +142,9 @@ def test_two_processes_on_one_data_directory(start):
         second.kill()
 
 
-@pytest.mark.parametrize("flags", [[], SNAPSHOT_FLAGS], ids=["log", "snapshot"])
+@pytest.mark.parametrize("flags", [[], SNAPSHOT_FLAGS], ids=["wal", "snapshot"])
 @pytest.mark.parametrize("how", ["kill", "term"])
-@pytest.mark.long_except("kill-snapshot", "term-log")
+@pytest.mark.long_except("kill-snapshot", "term-wal")
 def test_migrates_a_member_from_etcd(reference, start, how, flags):
     """etcd 3.4 has written the data directory with the v2 API, and was killed or stopped cleanly."""
     member = start(binary=reference, flags=flags)
@@ -154,13 +154,13 @@ def test_migrates_a_member_from_etcd(reference, start, how, flags):
     stop(member, how)
     member.binary = harness.OURS
     assert_recovered([member.start()], keys)
-    assert content.picture(member) == before
+    assert content.visible_state(member) == before
     assert member.members() == identity
     assert member.put("/after", "1").status == 201
-    after = content.picture(member)
+    after = content.visible_state(member)
     member.kill()
     assert_recovered([member.start()], keys)
-    assert content.picture(member) == after
+    assert content.visible_state(member) == after
 
 
 def test_migrates_a_cluster(reference):
@@ -192,6 +192,6 @@ def test_copied_directory(start, tmp_path):
     copy.initial_cluster = member.initial_cluster
     try:
         assert_recovered([copy.start()], keys)
-        assert content.picture(copy) == before
+        assert content.visible_state(copy) == before
     finally:
         copy.close()

@@ -14,8 +14,8 @@ import pytest
 
 import harness
 import releases
-from damage import (KEEPS_FILES, LOST_QUORUM, REPAIRED, destroy_database, fill, last_entry, overwrite_log_end, paths,
-                    restore, wait_for_log)
+from corruption import (KEEPS_FILES, LOST_QUORUM, REPAIRED, destroy_database, fill, last_entry, overwrite_wal_end,
+                        paths, restore, wait_for_log)
 from recovery import assert_recovered
 from v3_client import Client
 
@@ -117,15 +117,15 @@ def test_corrupted_wal_beside_an_older_database(closing, place):
     (database,) = paths(member, "database")
     older = database.read_bytes()
     with Client(member.start().wait_ready().client) as client:
-        while place == "old segment" and len(paths(member, "log")) < 2:
+        while place == "old segment" and len(paths(member, "wal")) < 2:
             client.put("large", "x" * 1_000_000)
     keys |= fill(member, 30, "later")
     member.terminate()
     database.write_bytes(older)
     if place == "end":
-        overwrite_log_end(member, b"\xff" * 64)
+        overwrite_wal_end(member, b"\xff" * 64)
     else:
-        with open(paths(member, "log")[0], "r+b") as segment:
+        with open(paths(member, "wal")[0], "r+b") as segment:
             segment.seek(500_000)
             segment.write(b"y")
     wait_for_log(member.start(), REPAIRED)

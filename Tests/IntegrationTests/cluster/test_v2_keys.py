@@ -69,15 +69,15 @@ def test_unused_keys_leave_no_trace():
         harness.eventually(lambda: gauge(ours) == ["0"], 20, "read-only v2 keys")
         assert "runs on infra1" in reason(ours)
         ours.terminate()
-        logs = []
+        wals = []
         for member in cluster.members:
             (segment,) = pathlib.Path(member.data_dir, "member/wal").glob("*.wal")
             with open(segment, "rb") as file:
-                logs.append(file.read(1 << 16))
-        assert b"cannot store them" not in logs[0]
+                wals.append(file.read(1 << 16))
+        assert b"cannot store them" not in wals[0]
         # The kind and the size of the first entry's data, which follow its term and index.
         first = b"\x08\x01\x10\x01\x18\x01\x22"
-        entries = [log[log.index(first):][:100] for log in logs]
+        entries = [wal[wal.index(first):][:100] for wal in wals]
         assert entries[0] == entries[1]
 
 

@@ -20,14 +20,14 @@ import pytest
 import harness
 import rawhttp
 import releases
-from damage import SECONDS, destroy_database, fill, flip, paths, restore, roll_back, save
+from corruption import SECONDS, destroy_database, fill, flip, paths, restore, roll_back, save
 from notify_socket import NotifySocket
 from recovery import assert_recovered
 from test_full_disk import disk  # noqa: F401
 from test_join import isolated
 from test_repair import enable_auth, from_etcd  # noqa: F401
-from tls_certs import Authority
-from tls_member import SecureMember, authority_flags
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags
 from v3_client import credentials
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd names no situations")
@@ -186,7 +186,7 @@ def no_login(scene, variant):
     member, password = members[0], scene.folder / "password"
     enable_auth(member)
     member.kill()
-    flip(member, "log", "value-3-") if variant == "repair" else empty(member, "auto")
+    flip(member, "wal", "value-3-") if variant == "repair" else empty(member, "auto")
     assert "--join-user and --join-password-file" in scene.leave_alone(member)
     password.write_text("secret\n")
     member.environment |= {"ETCD_JOIN_USER": "root", "ETCD_JOIN_PASSWORD_FILE": str(password)}
@@ -198,16 +198,16 @@ def no_login(scene, variant):
 @case("no-login", "certificate-repair", "certificate-auto")
 def rejected_certificate(scene, variant):
     """The certificate of the members is only for servers. That is enough until a member must call its peers."""
-    authority = Authority(scene.folder, "authority")
-    server, client = (authority.leaf(usage, san="IP:127.0.0.1", usage=usage) for usage in ("serverAuth", "clientAuth"))
-    cluster, tls = scene.closing(harness.Cluster(0)), credentials(authority, client)
-    cluster.members = members = [SecureMember(name, client_flags=authority_flags(authority, server)) for name in "abc"]
+    ca = CA(scene.folder, "authority")
+    server, client = (ca.leaf(usage, san="IP:127.0.0.1", usage=usage) for usage in ("serverAuth", "clientAuth"))
+    cluster, tls = scene.closing(harness.Cluster(0)), credentials(ca, client)
+    cluster.members = members = [SecureMember(name, client_flags=tls_flags(ca, server)) for name in "abc"]
     for member in members:
         member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in members)
     keys = fill(cluster.start().leader(), 20)
     assert_recovered(members, keys, tls=tls)
     member.kill()
-    flip(member, "log", "value-3-") if variant.endswith("repair") else empty(member, "auto")
+    flip(member, "wal", "value-3-") if variant.endswith("repair") else empty(member, "auto")
     assert "--client-cert-file and --client-key-file" in scene.leave_alone(member)
     member.terminate()
     member.start(["--client-cert-file", client.cert, "--client-key-file", client.key])
@@ -219,7 +219,7 @@ def closed_client_ports(scene, _):
     """A firewall lets the members reach only each other's peer ports. No password would help the repair."""
     (member, *peers), keys = scene.three()
     member.kill()
-    flip(member, "log", "value-3-")
+    flip(member, "wal", "value-3-")
     undo = isolated(member, *(peer.client for peer in peers))
     try:
         advice = scene.leave_alone(member)
@@ -370,7 +370,7 @@ def peers_are_down(scene, variant):
     for each in (member, *peers):
         each.kill()
     if variant == "repair":
-        flip(member, "log", "value-3-")
+        flip(member, "wal", "value-3-")
     scene.leave_alone(member)
     assert_recovered([member, *(peer.start() for peer in peers)], keys)
 

@@ -119,7 +119,7 @@ class Acquisition(NamedTuple):
 class Lease:
     ttl: int
     # When the acknowledged grant and the acknowledged keep-alives were sent.
-    renewals: list = dataclasses.field(default_factory=list)
+    keep_alives: list = dataclasses.field(default_factory=list)
     # When a response said that the lease does not exist.
     missed: float = math.inf
     revoke_sent: float = math.inf
@@ -313,9 +313,9 @@ class History:
             ended = min(lease.missed, self.lease_ends.get(number, math.inf))
             if ended < lease.revoke_sent:
                 self.counts["expired lease"] += 1
-                for sent in lease.renewals:
+                for sent in lease.keep_alives:
                     require(ended >= sent + lease.ttl, "a lease has expired early",
-                            f"lease {number} was gone {ended - sent:.3f} s after the renewal at "
+                            f"lease {number} was gone {ended - sent:.3f} s after the keep-alive at "
                             f"{sent:.3f}", lease)
             if lease.revoked_at is not None:
                 state = self.states.get(lease.revoked_at)

@@ -187,7 +187,7 @@ class Trace:
         use = next(call for call, _, _ in self.records if call.path.endswith(".wal"))
         for call in self.calls:
             if call.name == "mkdir" and f"{self.data_dir}/member/wal/".startswith(f"{call.path}/"):
-                self._require("directories before the log", self._durable(call) < use.began, call)
+                self._require("directories before the WAL", self._durable(call) < use.began, call)
 
     def _check_snapshots(self):
         def renamed(suffix):

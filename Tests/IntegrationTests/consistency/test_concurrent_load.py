@@ -103,7 +103,7 @@ class Session:
         assert (checked(response) if isinstance(response, Answer) else response).TTL > 0
         self.call("LeaseRevoke", ID=lease)
 
-    def log_in(self):
+    def authenticate(self):
         self.call("Range", self.token_of("user"), key=HOT_KEYS[0], serializable=True)
 
     def revoke_token(self):
@@ -123,7 +123,8 @@ class Session:
 
 # The number of connections of each kind, and their pause between two rounds in seconds.
 KINDS = {Session.read: (12, 0), Session.list: (4, 0.1), Session.write: (6, 0), Session.watch: (4, 0),
-         Session.lease: (2, 0), Session.log_in: (4, 0.1), Session.revoke_token: (1, 0.2), Session.compact: (1, 0.5)}
+         Session.lease: (2, 0), Session.authenticate: (4, 0.1), Session.revoke_token: (1, 0.2),
+         Session.compact: (1, 0.5)}
 
 
 def fill(member):

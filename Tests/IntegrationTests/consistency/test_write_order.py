@@ -29,8 +29,8 @@ NEED_FDATASYNC = {
     "follower": ["entry before acknowledgement", "vote before its message", "pages before meta",
                  "meta before the next commit", "record before the database is replaced"]}
 NEED_FSYNC = {
-    "alone": ["directories before the log", "snapshot file before its record"],
-    "follower": ["directories before the log", "snapshot file before its record",
+    "alone": ["directories before the WAL", "snapshot file before its record"],
+    "follower": ["directories before the WAL", "snapshot file before its record",
                  "received database before its record"]}
 for role, kinds in FILES.items():
     NEED_FDATASYNC[role] += [f"{kind}: content before name" for kind in kinds]

@@ -30,7 +30,7 @@ RECONNECT_SOON = [(f"grpc.{name}_reconnect_backoff_ms", 200) for name in ("initi
 OPERATIONS = [
     "put", "get", "delete", "compare-and-swap", "failed compare-and-swap", "transaction",
     "read-only transaction", "serializable get", "get of the past", "compacted get", "compaction",
-    "watch event", "resumed watch", "compacted watch", "grant", "renewal", "put with a lease",
+    "watch event", "resumed watch", "compacted watch", "grant", "keep-alive", "put with a lease",
     "revocation", "abandoned lease", "lock", "unlock", "abandoned lock", "fenced write"]
 # Releases before 3.5.13 report progress ahead of the events.
 if not harness.TESTING_REFERENCE:
@@ -308,8 +308,8 @@ class Workload(contextlib.ExitStack):
         if isinstance(response, Answer):
             return
         if response.TTL > 0:
-            self.history.leases[lease].renewals.append(sent)
-            self.count("renewal")
+            self.history.leases[lease].keep_alives.append(sent)
+            self.count("keep-alive")
         else:
             self.miss(lease)
 

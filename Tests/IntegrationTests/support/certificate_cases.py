@@ -6,7 +6,7 @@ from certificate_maker import (
     Certificate, Key, address, alternatives, attribute, basic, constraints, curve, dns, email, extension,
     integer, name, oid, purposes, rsa, seq, tlv, uri, usage, utc)
 
-AUTHORITY = [basic(True), usage("keyCertSign", "cRLSign")]
+CA_EXTENSIONS = [basic(True), usage("keyCertSign", "cRLSign")]
 FUTURE = "1.3.6.1.4.1.99999.7"
 
 
@@ -23,9 +23,9 @@ class Table:
         }
         self.bundle = []
         self.cases = {}
-        self.root = self.trust(Certificate("root", self.keys["ca"], extensions=AUTHORITY))
+        self.root = self.trust(Certificate("root", self.keys["ca"], extensions=CA_EXTENSIONS))
         for part in (self.leaf_keys, self.signatures, self.common_names, self.usages, self.names,
-                     self.odd_fields, self.authorities, self.pinned, self.chains, self.limits,
+                     self.odd_fields, self.root_cas, self.pinned, self.chains, self.limits,
                      self.policies):
             part()
 
@@ -44,7 +44,7 @@ class Table:
         self.add(title, made, *rest, host=host)
         return made
 
-    def middle(self, subject, extensions=AUTHORITY, signer=None, key="middle", **fields):
+    def middle(self, subject, extensions=CA_EXTENSIONS, signer=None, key="middle", **fields):
         return Certificate(subject, self.keys[key], signer or self.root, extensions, **fields)
 
     # MARK: parts
@@ -57,15 +57,15 @@ class Table:
     def signatures(self):
         for kind in ("sha1", "sha224", "sha256", "sha384", "sha512"):
             self.leaf(f"signed with ECDSA, {kind}", signature=f"ecdsa-{kind}")
-        by_rsa = self.trust(Certificate("RSA root", self.keys["RSA-2048"], extensions=AUTHORITY))
+        by_rsa = self.trust(Certificate("RSA root", self.keys["RSA-2048"], extensions=CA_EXTENSIONS))
         for kind in ("rsa-md5", "rsa-sha1", "rsa-sha224", "rsa-sha256", "rsa-sha384", "rsa-sha512",
                      "pss-sha1", "pss-sha256", "pss-sha384", "pss-sha512"):
             self.leaf(f"signed with {kind}", signer=by_rsa, signature=kind)
         for kind in ("P-224", "P-384", "P-521", "RSA-512", "RSA-768", "RSA-1024", "RSA-8208",
                      "RSA-2048, exponent 3", "Ed25519", "Ed448"):
-            signer = self.trust(Certificate(f"{kind} root", self.keys[kind], extensions=AUTHORITY))
+            signer = self.trust(Certificate(f"{kind} root", self.keys[kind], extensions=CA_EXTENSIONS))
             self.leaf(f"signed by a root with key {kind}", signer=signer)
-        old = self.trust(Certificate("SHA-1 root", self.keys["ca"], extensions=AUTHORITY,
+        old = self.trust(Certificate("SHA-1 root", self.keys["ca"], extensions=CA_EXTENSIONS,
                                      signature="ecdsa-sha1"))
         self.leaf("below a root that signs itself with SHA-1", signer=old)
         self.leaf("spoiled signature", spoiled=True)
@@ -155,23 +155,23 @@ class Table:
                   [LOCAL, extension("2.5.29.35", seq(tlv(0x80, b"other")))])
         self.leaf("constraints on a leaf", [LOCAL, constraints([dns("a.test")])])
 
-    def authorities(self):
+    def root_cas(self):
         """Adds root CAs to the bundle, each with a leaf certificate."""
         for title, extensions, fields in [
-                ("expired", AUTHORITY, {"end": utc(2021)}),
-                ("not valid yet", AUTHORITY, {"begin": utc(2049)}),
+                ("expired", CA_EXTENSIONS, {"end": utc(2021)}),
+                ("not valid yet", CA_EXTENSIONS, {"begin": utc(2049)}),
                 ("of version 1", [], {"version": b""}),
                 ("without basic constraints", [usage("keyCertSign")], {}),
                 ("with CA:FALSE", [basic()], {}),
                 ("with basic constraints alone", [basic(True, critical=False)], {}),
                 ("without usage keyCertSign", [basic(True), usage("digitalSignature")], {}),
                 ("with usage none", [basic(True), usage()], {}),
-                ("for servers", [*AUTHORITY, purposes("server")], {}),
-                ("for clients", [*AUTHORITY, purposes("client")], {}),
-                ("for any purpose", [*AUTHORITY, purposes("any")], {}),
-                ("for mail", [*AUTHORITY, purposes("email")], {}),
+                ("for servers", [*CA_EXTENSIONS, purposes("server")], {}),
+                ("for clients", [*CA_EXTENSIONS, purposes("client")], {}),
+                ("for any purpose", [*CA_EXTENSIONS, purposes("any")], {}),
+                ("for mail", [*CA_EXTENSIONS, purposes("email")], {}),
                 ("with path length 0", [basic(True, 0)], {}),
-                ("with an unknown critical extension", [*AUTHORITY, extension(FUTURE, NULL, True)], {}),
+                ("with an unknown critical extension", [*CA_EXTENSIONS, extension(FUTURE, NULL, True)], {}),
         ]:
             signer = self.trust(Certificate(f"root {title}", self.keys["ca"], extensions=extensions,
                                             **fields))
@@ -179,18 +179,18 @@ class Table:
             if "path length" in title:
                 between = self.middle("too much", signer=signer)
                 self.leaf("too long a path below a root", signer=between, rest=[between])
-        again = self.trust(Certificate("renewed", self.keys["ca"], extensions=AUTHORITY, end=utc(2021)))
-        self.trust(Certificate("renewed", self.keys["ca"], extensions=AUTHORITY))
+        again = self.trust(Certificate("renewed", self.keys["ca"], extensions=CA_EXTENSIONS, end=utc(2021)))
+        self.trust(Certificate("renewed", self.keys["ca"], extensions=CA_EXTENSIONS))
         self.leaf("below a renewed root", signer=again)
-        first = self.trust(Certificate("twins", self.keys["middle"], extensions=AUTHORITY))
-        self.trust(Certificate("twins", self.keys["ca"], extensions=AUTHORITY))
+        first = self.trust(Certificate("twins", self.keys["middle"], extensions=CA_EXTENSIONS))
+        self.trust(Certificate("twins", self.keys["ca"], extensions=CA_EXTENSIONS))
         self.leaf("below one of two roots of a name", signer=first)
         self.trust(self.root)
-        unknown = Certificate("stranger", self.keys["ca"], extensions=AUTHORITY)
+        unknown = Certificate("stranger", self.keys["ca"], extensions=CA_EXTENSIONS)
         self.leaf("below an unknown root", signer=unknown)
         self.leaf("below an unknown root, shown", signer=unknown, rest=[unknown])
         self.leaf("below an unknown root of a known name", signer=Certificate(
-            "root", self.keys["middle"], extensions=AUTHORITY))
+            "root", self.keys["middle"], extensions=CA_EXTENSIONS))
         self.leaf("authority named in another string type", issuer=name("root", PRINTABLE))
         self.leaf("authority named in other letters", issuer=name("ROOT"))
 
@@ -210,7 +210,7 @@ class Table:
             forged = Certificate("root", self.keys["middle"], own, [LOCAL])
             self.add(f"signed by a pinned certificate {title}", forged)
             self.add(f"signed by a pinned certificate {title}, shown", forged, own)
-        unknown = Certificate("far", self.keys["ca"], extensions=AUTHORITY)
+        unknown = Certificate("far", self.keys["ca"], extensions=CA_EXTENSIONS)
         own = self.trust(Certificate("pinned of unknown", self.keys["leaf"], unknown, [LOCAL, basic()]))
         self.add("pinned certificate of an unknown root", own)
         self.add("signed by a pinned certificate of an unknown root",
@@ -234,14 +234,14 @@ class Table:
         for title, extensions, fields in [
                 ("CA:FALSE", [basic()], {}), ("without constraints", [usage("keyCertSign")], {}),
                 ("without usage keyCertSign", [basic(True), usage("digitalSignature")], {}),
-                ("expired", AUTHORITY, {"end": utc(2021)}), ("of version 1", [], {"version": b""}),
-                ("for servers", [*AUTHORITY, purposes("server")], {}),
-                ("for clients", [*AUTHORITY, purposes("client")], {}),
-                ("for any purpose", [*AUTHORITY, purposes("any")], {}),
-                ("with SHA-1", AUTHORITY, {"signature": "ecdsa-sha1"}),
-                ("with key RSA-1024", AUTHORITY, {"key": "RSA-1024"}),
-                ("with key P-224", AUTHORITY, {"key": "P-224"}),
-                ("with an unknown critical extension", [*AUTHORITY, extension(FUTURE, NULL, True)], {}),
+                ("expired", CA_EXTENSIONS, {"end": utc(2021)}), ("of version 1", [], {"version": b""}),
+                ("for servers", [*CA_EXTENSIONS, purposes("server")], {}),
+                ("for clients", [*CA_EXTENSIONS, purposes("client")], {}),
+                ("for any purpose", [*CA_EXTENSIONS, purposes("any")], {}),
+                ("with SHA-1", CA_EXTENSIONS, {"signature": "ecdsa-sha1"}),
+                ("with key RSA-1024", CA_EXTENSIONS, {"key": "RSA-1024"}),
+                ("with key P-224", CA_EXTENSIONS, {"key": "P-224"}),
+                ("with an unknown critical extension", [*CA_EXTENSIONS, extension(FUTURE, NULL, True)], {}),
         ]:
             between = self.middle(f"middle {title}", extensions, **fields)
             self.leaf(f"below a middle {title}", signer=between, rest=[between])
@@ -252,7 +252,7 @@ class Table:
         late = self.middle("renewed middle", end=utc(2021))
         self.leaf("an expired middle and a good one", signer=late,
                   rest=[late, self.middle("renewed middle")])
-        cross = Certificate("cross", self.keys["middle"], Certificate("x", self.keys["ca"]), AUTHORITY)
+        cross = Certificate("cross", self.keys["middle"], Certificate("x", self.keys["ca"]), CA_EXTENSIONS)
         self.leaf("two signatures on one middle", signer=cross, rest=[cross, self.middle("cross")])
         chain = [self.root]
         for number in range(10):
@@ -283,9 +283,9 @@ class Table:
                 ("to a directory", constraints([tlv(0xA4, name("x"))])),
                 ("to a directory, not critical", constraints([tlv(0xA4, name("x"))], critical=False)),
                 ("to nothing", constraints())]:
-            between = self.middle(f"limited {title}", [*AUTHORITY, limit])
+            between = self.middle(f"limited {title}", [*CA_EXTENSIONS, limit])
             self.leaf(f"limited {title}", signer=between, rest=[between])
-        between = self.middle("limits for all", [*AUTHORITY, constraints(
+        between = self.middle("limits for all", [*CA_EXTENSIONS, constraints(
             [dns("localhost"), *local, email("a.test"), email("me@b.test"), uri(".a.test")])])
         for title, extra in [
                 ("mail of a permitted domain", email("x@a.test")),
@@ -303,7 +303,7 @@ class Table:
         def policy(*kinds):
             return extension("2.5.29.32", seq(*[seq(oid(kind)) for kind in kinds]))
         explicit = extension("2.5.29.36", seq(tlv(0x80, b"\0")), True)
-        between = self.middle("strict", [*AUTHORITY, policy("1.2.3"), explicit])
+        between = self.middle("strict", [*CA_EXTENSIONS, policy("1.2.3"), explicit])
         self.leaf("policy required and there", [LOCAL, policy("1.2.3")], signer=between, rest=[between])
         self.leaf("policy required and missing", signer=between, rest=[between])
         self.leaf("policy required, another there", [LOCAL, policy("1.2.4")], signer=between,
@@ -311,10 +311,10 @@ class Table:
         self.leaf("a policy twice", [LOCAL, policy("1.2.3", "1.2.3")])
 
 
-def odd_authorities(table):
+def unusual_cas(table):
     """Returns unusual CA certificates, to test whether a member starts with them in its bundle."""
     def made(subject="odd", extensions=(), key="ca", **fields):
-        return Certificate(subject, table.keys[key], extensions=[*AUTHORITY, *extensions], **fields)
+        return Certificate(subject, table.keys[key], extensions=[*CA_EXTENSIONS, *extensions], **fields)
 
     return {
         "nothing odd": made(),

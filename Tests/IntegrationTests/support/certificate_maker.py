@@ -62,8 +62,8 @@ def extension(kind, value, critical=False):
     return seq(oid(kind), TRUE if critical else b"", tlv(4, value))
 
 
-def basic(authority=None, path=None, critical=True):
-    return extension("2.5.29.19", seq(TRUE if authority else b"",
+def basic(is_ca=None, path=None, critical=True):
+    return extension("2.5.29.19", seq(TRUE if is_ca else b"",
                                       b"" if path is None else integer(path)), critical)
 
 

@@ -80,7 +80,7 @@ def bulk(address, prefix, count, value="v"):
                 assert answer.status in (200, 201), answer
 
 
-def picture(member):
+def visible_state(member):
     """Returns all that a v2 client can see: the tree with its indexes and expiration times, and the hidden keys. The
     store's index is left out, because it rises when a restarted member publishes its attributes."""
     def without_ttl(node):

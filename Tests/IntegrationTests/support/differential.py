@@ -2,7 +2,7 @@
 
     differential.py --seconds 3600             searches, with all releases of etcd that releases.py finds
     differential.py --etcd 3.5 --first 17      begins with this seed and this release
-    differential.py --etcd 3.5 --steps "form m0 m1 m2; swap m0 to=ours"
+    differential.py --etcd 3.5 --steps "bootstrap m0 m1 m2; swap m0 to=ours"
 
 A step is a method of differential_steps.Operator. After each one, the clients look at every member. The run with
 etcd comes first, and the run with our program gets ample time for whatever etcd has achieved."""
@@ -35,7 +35,7 @@ ETCD_SECONDS = 9
 MINORITY_SECONDS = 2
 OUR_SECONDS = 20
 PROGRAMS = ["etcd", "ours"]
-LOGIN = "the last change of the login"
+AUTH_CHANGE = "the last change of the credentials"
 # The steps after which acknowledged writes may be missing.
 DESTRUCTIVE = {"empty", "rollback", "restore", "roll", "force"}
 # The situations in which a member may refuse what etcd does, each with the steps of which one must be among
@@ -93,7 +93,7 @@ class Run:
         os.makedirs(folder)
         self.operator, self.steps = Operator(folder, etcd, has_ours), []
         # The name of the change of each acknowledged key; the keys that a member has lacked; Outcome.agreed.
-        self.changes, self.gone, self.agreed, self.is_split = {}, set(), {LOGIN}, False
+        self.changes, self.gone, self.agreed, self.is_split = {}, set(), {AUTH_CHANGE}, False
         # The names of the steps that can still explain a refusal, and the applications that have lost a lease.
         self.causes, self.without_lease = set(), []
         # A linearizable read that has lacked a write remains a fault, even if the next read has the write.
@@ -129,7 +129,7 @@ class Run:
         seconds *= 3 if "checks" in self.steps[0].options or step.name == "add" else 1
         self.operator.seconds = OUR_SECONDS + seconds if wanted and wanted.succeeded else seconds
         discarded = self.discarded_by(step)
-        self.agreed = self.agreed - discarded | ({LOGIN} if step.name in ("auth", "passwd") else set())
+        self.agreed = self.agreed - discarded | ({AUTH_CHANGE} if step.name in ("auth", "passwd") else set())
         outcome = self.settle(self.operator.take(step), seconds, wanted)
         # A mistake is over once all machines serve the same data, or have been restored from the same backup.
         # A rolling restore may have no effect on members of etcd, which take the old data from their peers again.
@@ -146,7 +146,7 @@ class Run:
         if step.name != "roll" or not (backup := self.operator.backed_up):
             return set()
         changes = {change for key, change in self.changes.items() if key not in backup.keys}
-        return changes if backup.password == self.operator.password else changes | {LOGIN}
+        return changes if backup.password == self.operator.password else changes | {AUTH_CHANGE}
 
     def glance(self):
         """Returns the present outcome. Unlike `settle`, it leaves what the applications have missed as it is."""
@@ -212,7 +212,7 @@ class Run:
         for name, view in views.items():
             operator.machines[name].held, operator.machines[name].has_lost_data = view, False
             self.gone.update(set(keys) - set(view.keys))
-            lost[name] |= {LOGIN} if view.password != operator.password else set()
+            lost[name] |= {AUTH_CHANGE} if view.password != operator.password else set()
         lists = [view.members for view in views.values() if view.members]
         roles = None
         if lists and all(view.agrees_with(other) for view, other in itertools.combinations(views.values(), 2)):
@@ -254,7 +254,7 @@ class Run:
         operator, found = self.operator, set(self.operator.crashes)
         for machine in (each for each in operator.listed() if each.is_ours and not self.may_lose):
             if (name := machine.label) in views:
-                found |= {f"{name} lacks {each}" for each in lost[name] if "lease" not in each and each != LOGIN}
+                found |= {f"{name} lacks {each}" for each in lost[name] if "lease" not in each and each != AUTH_CHANGE}
                 if views[name].members:
                     self.stale_reads |= {f"{name} lacks {each}" for each in lost[name] if "writes" in each}
                 if views[name].members and not roles:
@@ -393,10 +393,10 @@ def draw(seed, operator):
     ours = chance.choice([[], [], labels, labels, chance.sample(labels, (len(labels) + 1) // 2)])
     options = " ".join([maybe("tls", "quota", "supervisor"), maybe("jwt", "v2", "snapshots", share=0.5),
                         maybe("checks", share=0.1)])
-    founders, done, count = labels[:1] if maybe("grown") else labels, [], chance.randint(5, 8)
+    initial, done, count = labels[:1] if maybe("grown") else labels, [], chance.randint(5, 8)
     promotes = chance.random() < 0.5
-    yield from parse(f"form {' '.join(founders)} {'ours=' * bool(ours)}{','.join(sorted(ours))} {options}")
-    for label in labels[len(founders):]:
+    yield from parse(f"bootstrap {' '.join(initial)} {'ours=' * bool(ours)}{','.join(sorted(ours))} {options}")
+    for label in labels[len(initial):]:
         line = f"add {label} program={'ours' if label in ours else 'etcd'}"
         yield from parse(f"{line} learner; promote {label}" if promotes else line)
     for line in filter(maybe, ["auth", f"add m{len(labels)} learner program={chance.choice(PROGRAMS)}"]):
@@ -501,7 +501,7 @@ def main():
     parser.add_argument("--workers", type=int, default=4 * os.cpu_count())
     parser.add_argument("--steps", help="a sequence to run instead of a search")
     parser.add_argument("--no-shrinking", action="store_true")
-    parser.add_argument("--logs", default=tempfile.gettempdir(), help="the folder for the logs of findings")
+    parser.add_argument("--logs", default=tempfile.gettempdir(), help="the folder for the logs of failures")
     options = parser.parse_args()
     etcds = [release for release in releases.GO if release.name in options.etcd]
     seeds = range(options.first, options.first + options.seeds)

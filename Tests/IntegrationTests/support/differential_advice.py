@@ -7,7 +7,7 @@ import copy
 import re
 import time
 
-import damage
+import corruption
 import harness
 import recovery
 from differential_clients import Session
@@ -48,7 +48,7 @@ class Advice:
 
     def follow(self):
         operator = self.operator
-        if not any(damage.paths(each, "log") for each in operator.listed()):
+        if not any(corruption.paths(each, "wal") for each in operator.listed()):
             # No advice can help if the steps have deleted all data.
             return
         operator.tool = operator.ours

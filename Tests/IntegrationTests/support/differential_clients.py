@@ -20,7 +20,7 @@ CALL_SECONDS = 1.5
 LEASE_SECONDS = 15
 KEYS = {"key": "k/", "range_end": "k0"}
 RECONNECT = [("grpc.initial_reconnect_backoff_ms", 100), ("grpc.max_reconnect_backoff_ms", 200)]
-NEEDS_LOGIN = re.compile("user name is empty|invalid auth token|auth store is old|header is old|permission denied")
+NEEDS_TOKEN = re.compile("user name is empty|invalid auth token|auth store is old|header is old|permission denied")
 IS_LEARNER = "not supported for learner"
 
 
@@ -54,9 +54,9 @@ class Session:
         def attempt():
             return self.clients.connection(self.member).call(method, fields, self.metadata, CALL_SECONDS)
         answer = attempt()
-        return attempt() if NEEDS_LOGIN.search(answer.message) and self.log_in() else answer
+        return attempt() if NEEDS_TOKEN.search(answer.message) and self.authenticate() else answer
 
-    def log_in(self):
+    def authenticate(self):
         """A learner issues no tokens, and a restore may have brought an earlier password back."""
         self.metadata, self.password = [], None
         for member in [self.member, *self.clients.members()]:
@@ -234,7 +234,8 @@ class Clients:
                 digests[f"hash after compaction {hashed.compact_revision}"] = hashed.hash
             if (status := session.call("AuthStatus")).ok:
                 digests["revision of the users"] = status.authRevision
-            return View(keys, {each.peerURLs[0]: (each.ID, each.isLearner) for each in listed.members} if listed else None,
+            return View(keys,
+                        {each.peerURLs[0]: (each.ID, each.isLearner) for each in listed.members} if listed else None,
                         written.ok, session.password, digests)
         assert all(thread.is_alive() for thread in self.threads), "a client has failed"
         sessions = [Session(self, member) for member in self.members()]

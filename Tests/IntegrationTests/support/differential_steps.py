@@ -14,13 +14,13 @@ import ssl
 import struct
 import time
 
-import damage
+import corruption
 import differential_clients
 import harness
 import releases
 import tls_certs
 from differential_clients import Clients, Session
-from tls_member import authority_flags
+from tls_member import tls_flags
 from v3_client import credentials, target_of
 
 QUOTA_BYTES = 6 << 20
@@ -168,7 +168,7 @@ class Operator:
                 self.mishaps.add(f"{leader.label} has not become the leader")
         for machine in self.machines.values():
             machine.restarts = 0
-        if step.name in ("form", "add"):
+        if step.name in ("bootstrap", "add"):
             for label in set(step.members) - set(self.machines):
                 self.machines[label] = Machine(label, self.folder, "https" if "tls" in arguments else self.scheme)
             self.machines = dict(sorted(self.machines.items()))
@@ -240,8 +240,8 @@ class Operator:
 
     # The cluster
 
-    def form(self, *members, ours="", tls=False, jwt=False, v2=False, snapshots=False, quota=False, checks=False,
-             supervisor=False):
+    def bootstrap(self, *members, ours="", tls=False, jwt=False, v2=False, snapshots=False, quota=False, checks=False,
+                  supervisor=False):
         """Bootstraps the cluster. `ours` lists the members that begin with our program."""
         self.is_supervised = supervisor
         self.flags += ["--snapshot-count=20"] * snapshots + [f"--quota-backend-bytes={QUOTA_BYTES}"] * quota
@@ -250,13 +250,13 @@ class Operator:
         self.flags += [f"--auth-token=jwt,sign-method=HS256,priv-key={__file__}"] * jwt
         self.flags += ["--enable-v2"] * (v2 := v2 and not tls and self.etcd.name < "3.6")
         if tls:
-            authority = tls_certs.Authority(self.folder, "authority")
-            pair = authority.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-            self.flags += authority_flags(authority, pair) + authority_flags(authority, pair, peer=True)
-            self.tls, self.scheme = [f"--cacert={authority.cert}", f"--cert={pair.cert}", f"--key={pair.key}"], "https"
-            self.peer_tls = ssl.create_default_context(cafile=authority.cert)
+            ca = tls_certs.CA(self.folder, "authority")
+            pair = ca.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+            self.flags += tls_flags(ca, pair) + tls_flags(ca, pair, peer=True)
+            self.tls, self.scheme = [f"--cacert={ca.cert}", f"--cert={pair.cert}", f"--key={pair.key}"], "https"
+            self.peer_tls = ssl.create_default_context(cafile=ca.cert)
             self.peer_tls.load_cert_chain(pair.cert, pair.key)
-        self.clients = Clients(self.running, credentials(authority, pair) if tls else None, v2)
+        self.clients = Clients(self.running, credentials(ca, pair) if tls else None, v2)
         # To allow a rollback to etcd, the cluster must not be bootstrapped with a later version.
         if self.ours.is_ours and members[0].label in ours.split(",") and self.etcd is not releases.GO[-1]:
             self.ours = dataclasses.replace(self.ours, emulated=self.etcd.name)
@@ -420,7 +420,7 @@ class Operator:
         for machine in members:
             # It may have no WAL, or one that etcd has shortened to its last record.
             with contextlib.suppress(IndexError, struct.error):
-                damage.overwrite_log_end(machine, b"\xff" * 4096 if garbage else b"\0\x08" + bytes(6) + b"\x08\2")
+                corruption.overwrite_wal_end(machine, b"\xff" * 4096 if garbage else b"\0\x08" + bytes(6) + b"\x08\2")
 
     def backup(self, machine):
         if not self.ctl("snapshot", "save", self.backup_file, at=machine):

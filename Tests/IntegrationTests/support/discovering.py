@@ -30,7 +30,7 @@ class Seeker(harness.Member):
         return words[:words.index("--initial-cluster")]
 
 
-def form(members, by_dns=False):
+def bootstrap(members, by_dns=False):
     """Starts the members, waits until they serve, and checks that they are one cluster."""
     for number, member in enumerate(members):
         member.start()
@@ -191,7 +191,7 @@ class Proxy:
         self.server.server_close()
 
 
-def dialect(binary):
+def logger_flags(binary):
     """Returns the flags for JSON logs. Without them, Debian's etcd uses its old log format."""
     return ["--logger", "zap"] if binary == REFERENCE else []
 

@@ -25,7 +25,7 @@ def delayed_syncs(member, delay):
         tracer = subprocess.Popen([word for word in words if word != "-D"])
         try:
             eventually(lambda: all(map(is_traced, os.listdir(f"/proc/{member.pid}/task"))), PATIENCE, "strace")
-            yield lambda: eventually(lambda: b"sync(" in os.pread(trace.fileno(), 1 << 20, 0), PATIENCE, "a sync")
+            yield lambda: eventually(lambda: b"sync(" in os.pread(trace.fileno(), 1 << 20, 0), PATIENCE, "an fsync")
         finally:
             tracer.terminate()
             tracer.wait()

@@ -249,10 +249,10 @@ class Observer:
         """Sends one call. After an error, the next call authenticates again."""
         token = self.token
         if self.has_users and not token:
-            login = self.client.call("Authenticate", name="root", password=PASSWORD, timeout=timeout)
-            if not login.ok:
-                return login
-            token = self.token = login.token
+            authenticated = self.client.call("Authenticate", name="root", password=PASSWORD, timeout=timeout)
+            if not authenticated.ok:
+                return authenticated
+            token = self.token = authenticated.token
         response = self.client.call(method, fields, [("token", token)] if token else (), timeout)
         if not response.ok:
             self.token = ""

@@ -73,7 +73,7 @@ def expected_of(member):
         "storeIndex": int(head.header("X-Etcd-Index")),
         "raftIndex": int(head.header("X-Raft-Index")),
         "raftTerm": int(head.header("X-Raft-Term")),
-        "tree": content.picture(member)[0],
+        "tree": content.visible_state(member)[0],
     }
 
 

@@ -58,14 +58,14 @@ def digest(message):
 
 def state(client):
     """Returns all that a client can see, as JSON."""
-    picture = v3_content.picture(client)
-    keys = [v3_messages.MESSAGE["KeyValue"].FromString(raw) for raw in picture.pop("keys")]
+    visible = v3_content.visible_state(client)
+    keys = [v3_messages.MESSAGE["KeyValue"].FromString(raw) for raw in visible.pop("keys")]
     users = done(client.call("UserList")).users
     roles = done(client.call("RoleList")).roles
     return {
-        **picture,
+        **visible,
         "attached": {str(lease): [repr(key) for key in held]
-                     for lease, held in picture["attached"].items()},
+                     for lease, held in visible["attached"].items()},
         "keys": {repr(kv.key)[:60]: digest(kv) for kv in keys},
         "members": sorted([f"{member.ID:x}", member.name, *member.peerURLs, member.isLearner]
                           for member in done(client.call("MemberList")).members),

@@ -90,8 +90,8 @@ class Etcdctl:
 
     def run(self, words, output):
         process = subprocess.Popen(
-            words, stdin=subprocess.PIPE, stdout=output, stderr=output, text=True, env={**os.environ, "ETCDCTL_API": "3"},
-            preexec_fn=harness._die_with_parent)
+            words, stdin=subprocess.PIPE, stdout=output, stderr=output, text=True,
+            env={**os.environ, "ETCDCTL_API": "3"}, preexec_fn=harness._die_with_parent)
         self.processes.append(process)
         return process
 

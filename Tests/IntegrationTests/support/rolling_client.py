@@ -180,7 +180,7 @@ class Program:
                 last, renewed[lease] = renewed.get(lease), time.monotonic()
                 if self.call(lambda connection, one=lease: connection.refresh(one)) == [0]:
                     leases.remove(lease)
-                    age = f"{time.monotonic() - last:.0f} s after its renewal" if last else "at once"
+                    age = f"{time.monotonic() - last:.0f} s after its keep-alive" if last else "at once"
                     self.errors.append(f"lease {lease:x} was lost {age}")
             time.sleep(LEASE_SECONDS / 20)
 

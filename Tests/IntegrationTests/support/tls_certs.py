@@ -34,7 +34,7 @@ class Pair:
             os.rename(target + ".new", target)
 
 
-class Authority:
+class CA:
     """A CA with a certificate revocation list."""
 
     def __init__(self, directory, name, parent=None, usage=""):

@@ -40,10 +40,10 @@ class SecureMember(harness.Member):
         return words
 
 
-def authority_flags(authority, pair, peer=False, auth=True):
+def tls_flags(ca, pair, peer=False, auth=True):
     prefix = "--peer-" if peer else "--"
     words = [f"{prefix}cert-file", pair.cert, f"{prefix}key-file", pair.key,
-             f"{prefix}trusted-ca-file", authority.cert]
+             f"{prefix}trusted-ca-file", ca.cert]
     if auth:
         words.append(f"{prefix}client-cert-auth")
     return words

@@ -56,12 +56,12 @@ def target_of(url):
     return urllib.parse.urlsplit(url).netloc if "://" in url else url
 
 
-def credentials(authority, pair):
+def credentials(ca, pair):
     """Returns the credentials of a client that trusts this CA and presents this certificate (tls_certs.py). Their
     attribute `flags` has the equivalent flags for a command."""
     made = grpc.ssl_channel_credentials(
-        *(pathlib.Path(path).read_bytes() for path in (authority.cert, pair.key, pair.cert)))
-    made.flags = [f"--cacert={authority.cert}", f"--cert={pair.cert}", f"--key={pair.key}"]
+        *(pathlib.Path(path).read_bytes() for path in (ca.cert, pair.key, pair.cert)))
+    made.flags = [f"--cacert={ca.cert}", f"--cert={pair.cert}", f"--key={pair.key}"]
     return made
 
 

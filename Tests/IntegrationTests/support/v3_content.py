@@ -58,7 +58,7 @@ def bulk(client, count, prefix="bulk/", keys=1000, value="v"):
         answer.result()
 
 
-def picture(client, serializable=False):
+def visible_state(client, serializable=False):
     """Returns all keys with all their fields, the revision, the hash of the history, the leases."""
     answer = client.get(b"\0", range_end=b"\0", serializable=serializable)
     hashed = client.hash_kv(answer.header.revision)
@@ -72,6 +72,6 @@ def picture(client, serializable=False):
             "leases": leases, "attached": attached}
 
 
-def values(pictured):
+def values(state):
     """Returns the values in a result of `visible_state`, by their keys."""
-    return {kv.key: kv.value for kv in map(v3_messages.MESSAGE["KeyValue"].FromString, pictured["keys"])}
+    return {kv.key: kv.value for kv in map(v3_messages.MESSAGE["KeyValue"].FromString, state["keys"])}

@@ -16,7 +16,7 @@ sys.path.insert(0, str(HERE.parents[2] / "IntegrationTests/support"))
 sys.dont_write_bytecode = True
 
 import harness  # noqa: E402
-from certificate_cases import Table, odd_authorities  # noqa: E402
+from certificate_cases import Table, unusual_cas  # noqa: E402
 from certificate_verdicts import Shown, pem  # noqa: E402
 
 ENVIRONMENT = {"GODEBUG": "rsa1024min=1,x509negativeserial=0,x509usepolicies=1,tls10server=0,"
@@ -62,7 +62,7 @@ def main(binary):
         shown.close()
         table["authorities"] = {
             title: {"certificate": each.text, "accepted": starts(binary, each.text, directory)}
-            for title, each in odd_authorities(made).items()}
+            for title, each in unusual_cas(made).items()}
     (HERE / "certificates.json").write_text(json.dumps(table, indent=1) + "\n")
 
 

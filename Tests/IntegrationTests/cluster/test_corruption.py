@@ -112,8 +112,8 @@ FAULTS = {
 
 @pytest.mark.parametrize("fault", FAULTS)
 def test_nothing_is_changed(directory, fault):
-    damage, reason = FAULTS[fault]
-    damage(directory)
+    corrupt, reason = FAULTS[fault]
+    corrupt(directory)
     before = directory.digests()
     assert directory.tool("check").returncode == 1
     assert directory.tool("recover").returncode == 1

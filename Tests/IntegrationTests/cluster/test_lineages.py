@@ -10,11 +10,11 @@ import examples
 import harness
 import rawhttp
 import releases
-from damage import (KEEPS_FILES, LOST_QUORUM, SECONDS, fill, has_moved_files, last_entry, put, read, restore,
-                    roll_back, save, wait_for_log)
+from corruption import (KEEPS_FILES, LOST_QUORUM, SECONDS, fill, has_moved_files, last_entry, put, read, restore,
+                        roll_back, save, wait_for_log)
 from recovery import assert_recovered
 
-pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd knows no histories")
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no lineages")
 
 
 def unmount(member):
@@ -74,7 +74,7 @@ def test_boot_without_volumes(closing, reference, first_program):
             member.binary = harness.OURS
         cluster.start()
         harness.eventually(lambda: all("history=0.0" not in program_header(member) for member in cluster.members),
-                           SECONDS, "an assigned identity")
+                           SECONDS, "an assigned lineage")
     for member in cluster.members:
         unmount(member)
     cluster.start()
@@ -273,7 +273,7 @@ def test_each_member_restores_its_own_snapshot(closing, tmp_path, writes_between
         assert_recovered(cluster.members, keys, only="key")
 
 
-def rolled_back_majority(closing):
+def cluster_with_older_copies(closing):
     """Returns a cluster with older copies of its data directories, the keys in these copies, and the current keys. The
     first member is the leader."""
     cluster = closing(harness.Cluster(3)).start()
@@ -289,7 +289,7 @@ def rolled_back_majority(closing):
 
 def test_all_members_revert_to_older_copies(closing):
     """Two members start before the third is reverted. With etcd, these two may panic, and start afterwards."""
-    cluster, older, _ = rolled_back_majority(closing)
+    cluster, older, _ = cluster_with_older_copies(closing)
     last, *early = cluster.members
     for member in early:
         roll_back(member)
@@ -306,7 +306,7 @@ def test_all_members_revert_to_older_copies(closing):
 @pytest.mark.parametrize("has_equal_terms", [False, True])
 def test_quorum_reverts_while_the_third_member_is_down(closing, has_equal_terms):
     """The third member reports a conflict. With etcd, it stays behind until a snapshot replaces its data."""
-    cluster, older, newer = rolled_back_majority(closing)
+    cluster, older, newer = cluster_with_older_copies(closing)
     last, *early = cluster.members
     if has_equal_terms:
         for member in cluster.members:

@@ -59,9 +59,9 @@ def destroy_database(member):
         file.write(b"\xff" * 8192)
 
 
-def overwrite_log_end(member, data, records=0):
+def overwrite_wal_end(member, data, records=0):
     """Writes the data after the last record of the WAL, or over its last `records` records."""
-    with open(paths(member, "log")[-1], "r+b") as file:
+    with open(paths(member, "wal")[-1], "r+b") as file:
         content, offsets = file.read(16 << 20), [0]
         while word := struct.unpack_from("<Q", content, offsets[-1])[0]:
             offsets.append(offsets[-1] + 8 + (word & (1 << 56) - 1) + (word >> 56 & 7))
