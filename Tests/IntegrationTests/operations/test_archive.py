@@ -36,8 +36,8 @@ def now():
 
 
 def exact_moment(member, *flags):
-    """Returns a time of the present state. The next entry must have an exact time, which it lacks if the member
-    has just been stalled by a busy machine."""
+    """Returns a time that selects the current state. The next entry must have an exact time, which it lacks if a busy
+    machine has just stalled the member."""
     def attempt():
         moment = now()
         with Client(member.client) as client:
@@ -63,7 +63,7 @@ def writing(member):
 
 
 def test_drill(closing, tmp_path):
-    """The manual's page: a mistake is undone after a compaction, and then all members are lost under writes."""
+    """Follows the manual: a mistake is undone after a compaction, and then all members are lost during writes."""
     url, key = f"file://{tmp_path}/backups", tmp_path / "backup.key"
     cluster = closing(harness.Cluster(3, flags=[*archiving(url), "--backup-recipients", new_key(key)])).start()
     first, *others = cluster.members
@@ -106,7 +106,8 @@ def test_drill(closing, tmp_path):
 @pytest.mark.skipif(not HAVE34, reason=WHY34)
 @pytest.mark.skipif(not HAVE35, reason=WHY35)
 def test_one_member_among_etcd(closing, tmp_path):
-    """etcd 3.4 puts plain passwords into the Raft log. Its successor restores our snapshot file."""
+    """The archive omits the plain passwords that etcd 3.4 puts into the Raft log. etcdutl 3.5 restores the snapshot
+    file that we make from the archive."""
     url = f"file://{tmp_path}/backups"
     cluster = closing(harness.Cluster(binaries=[ETCD34, ETCD34, harness.OURS]))
     theirs, _, ours = cluster.members
@@ -132,7 +133,7 @@ def test_one_member_among_etcd(closing, tmp_path):
 
 
 @pytest.mark.long
-def test_store_that_is_gone(start):
+def test_unreachable_store(start):
     """The member serves, reports the lag, and stops normally while an upload waits for its next attempt."""
     member = start(flags=[*archiving("s3://bucket"), "--backup-s3-endpoint", f"http://127.0.0.1:{harness.free_port()}"],
                    environment={"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"})
@@ -144,8 +145,9 @@ def test_store_that_is_gone(start):
 
 
 @pytest.mark.long
-def test_new_periods(start, closing, tmp_path):
-    """An emptied store gets a backup long before the next scheduled one. A forced cluster begins a new line."""
+def test_archive_begins_again_after_an_emptied_store_or_a_forced_new_cluster(start, closing, tmp_path):
+    """An emptied store gets a backup long before the next scheduled one. --force-new-cluster begins
+    a new backup line."""
     url = f"file://{tmp_path}/backups"
     member = start(flags=archiving(url))
     await_archive(member)

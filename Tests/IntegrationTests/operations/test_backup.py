@@ -1,5 +1,5 @@
-"""Scheduled backups in a directory and in an S3 store (PyPI's moto): made while clients write, all of them
-restored and compared with the history; damaged and missing ones noticed."""
+"""Scheduled backups in a directory and in an S3 store (PyPI's moto). The tests make backups while clients write,
+restore them, and compare them with the history. Corrupted and missing backups must be detected."""
 
 import json
 import os
@@ -30,14 +30,14 @@ STORE_SECONDS = 100
 
 
 def content(member, revision=0):
-    """All keys with values and revisions, at a revision or now."""
+    """Returns all keys with their values and revisions, at the given revision or the current one."""
     with Client(member.client) as client:
         answer = client.get(b"\0", range_end=b"\0", revision=revision)
         return {(item.key, item.value, item.mod_revision) for item in answer.kvs}
 
 
 def assert_restored(members, expected):
-    """The members have recovered with this content, whose revisions are unchanged, too."""
+    """Asserts that the members have recovered with this content, including its revisions."""
     assert_recovered(members, {key: value for key, value, _ in expected})
     for member in members:
         assert content(member) == expected
@@ -54,7 +54,7 @@ def listed(url, *flags, environment=None):
 
 
 def restored(closing, url, *flags, environment=None):
-    """A serving member with the content of a backup."""
+    """Restores a backup, and returns the running member."""
     member = closing(harness.Member("restored"))
     done = harness.run(
         [US, "snapshot", "restore", url, "--data-dir", member.data_dir, "--name", member.name,
@@ -83,7 +83,7 @@ def test_directory(closing, tmp_path):
     cluster = closing(harness.Cluster(3, flags=flags)).start()
 
     def regular_maker():
-        # In the interval of the start, all slots may have passed: then every member saves one.
+        # In the first interval after startup, all slots may have passed. Then every member saves a backup.
         return next((member for member in cluster.alive()
                      if member is not writer and member.log().count('"saved backup"') >= 2), None)
     writer = cluster.leader()
@@ -100,7 +100,7 @@ def test_directory(closing, tmp_path):
         last = max((revision for _, _, revision in keys), default=1)
         assert last >= int(row[2])
         assert_restored([member], content(writer, last))
-        # It is written after the first v3 key; the first backup can be older than both.
+        # The v2 key is written after the first v3 key, and the first backup can be older than both.
         assert last <= 2 or member.get("/v2key").status == 200
         member.close()
     with ThreadPoolExecutor(2) as pool:
@@ -109,7 +109,7 @@ def test_directory(closing, tmp_path):
 
 @pytest.mark.smoke
 def test_selection(start, closing, tmp_path):
-    """By time, by name and the latest; revisions are raised, so that watchers notice."""
+    """A restore selects a backup by time, by name or as the latest. It raises the revision, so that watchers notice."""
     url = f"file://{tmp_path}"
     member = start(flags=["--backup-url", url, "--backup-interval", "1s"])
     write_until(member, lambda: len(listed(url)[0]) >= 3, "three backups")
@@ -134,7 +134,7 @@ def test_selection(start, closing, tmp_path):
 
 
 def test_older_backup_after_a_restore(start, closing, tmp_path):
-    """Every kind of restore goes above the revisions of the cluster that the first restore has made."""
+    """Every kind of second restore raises the revision above all revisions of the first restored cluster."""
     def revision(member):
         with Client(member.client) as client:
             return client.get("key0").header.revision
@@ -159,7 +159,7 @@ def test_older_backup_after_a_restore(start, closing, tmp_path):
         assert_recovered([again], {})
         again.close()
 
-    # Several members may see different backups, so they are told one amount.
+    # Several members may see different backups, so all of them get the same explicit amount.
     words = [US, "snapshot", "restore", f"{url}/{name}", "--data-dir", str(tmp_path / "a"), "--name", "a",
              "--initial-cluster", "a=http://localhost:2380,b=http://localhost:2381"]
     refused = harness.run(words)
@@ -176,19 +176,19 @@ def test_older_backup_after_a_restore(start, closing, tmp_path):
     assert "the revision goes back" in errors and "bumping" not in errors
 
 
-def test_damage(start, tmp_path):
-    """The member notices damaged and missing backups by itself; list and restore name them."""
+def test_corrupted_and_missing_backups(start, tmp_path):
+    """The member detects corrupted and missing backups by itself. `list` and `restore` name them."""
     url = f"file://{tmp_path}/backups"
     member = start(flags=["--backup-url", url, "--backup-interval", "1s",
                           "--backup-retention", "6"])
 
     def saved():
-        # Not the list of the store: a file appears there before the member has read it back, and
-        # one that fails that check is saved again instead of being reported as lost.
+        # The listing of the store is not enough: a file appears there before the member has read it back. A file that
+        # fails that check is saved again instead of being reported as lost.
         return [Path(path) for path in re.findall(r'"saved backup".*?"file://([^"]+)"', member.log())]
     eventually(lambda: len(saved()) >= 6, 30, "six backups")
     assert metric(member, "lost_total") == 0
-    # Otherwise the member could see the file half written, or remove it when its time is over.
+    # Otherwise the member could see the file half written, or delete it when it expires.
     member.pause()
     path = saved()[-1]
     data = bytearray(path.read_bytes())
@@ -201,15 +201,15 @@ def test_damage(start, tmp_path):
                         str(tmp_path / "new")])
     assert done.returncode == 1 and "is corrupted" in done.stderr and not (tmp_path / "new").exists()
     member.resume()
-    eventually(lambda: "an earlier backup cannot be used" in member.log(), 30, "damage noticed")
+    eventually(lambda: "an earlier backup cannot be used" in member.log(), 30, "the report of the corruption")
     saved()[-1].unlink()
-    eventually(lambda: "an earlier backup is missing" in member.log(), 30, "loss noticed")
+    eventually(lambda: "an earlier backup is missing" in member.log(), 30, "the report of the loss")
     assert metric(member, "lost_total") >= 2
 
 
 @pytest.fixture
 def s3(closing, tmp_path):
-    """The address of an S3 store, with variables for its clients."""
+    """Provides the address of an S3 store, with the environment variables for its clients."""
     skips.require_modules("moto", "flask", "flask_cors")
     port = harness.free_port()
     with open(tmp_path / "moto", "w") as log:
@@ -226,8 +226,8 @@ def s3(closing, tmp_path):
 
 
 def test_s3(s3, start, closing, tmp_path):
-    """A missing bucket is reported. Large backups are sent in parts, old ones are removed. The bucket
-    has Object Lock, and the member has the role of a web identity."""
+    """A missing bucket is reported. Large backups are sent in parts, and old backups are deleted. The bucket has Object
+    Lock, and the member has the role of a web identity."""
     address, environment = s3
     (tmp_path / "token").write_text("token of a service account\n")
     url = f"s3://{BUCKET}/etcd/test"
@@ -250,7 +250,7 @@ def test_s3(s3, start, closing, tmp_path):
             headers={"x-amz-bucket-object-lock-enabled": "true", "Content-Type": "application/xml"}))
     first = eventually(lambda: listed(url, environment=environment)[0], 30, "a backup")[0][0]
     eventually(lambda: first not in [row[0] for row in listed(url, environment=environment)[0]],
-               30, "the removal of the first backup")
+               30, "the deletion of the first backup")
     assert metric(member, "newest_size_bytes") > 10 << 20
     expected = content(member)
     member.kill()

@@ -1,5 +1,5 @@
-"""Backups under the published rules of clouds. One server on loopback is the proxy, the store behind it, and
-the sources of roles. It forwards nothing, and no name is resolved."""
+"""Backups under the published rules of cloud providers. One server on loopback acts as the proxy, the store and the
+sources of role credentials. It forwards nothing, and no name is resolved."""
 
 import base64
 import datetime
@@ -61,7 +61,7 @@ class Cloud(Store):
 
 
 def test_cloud(start, closing, tmp_path):
-    """The member has the role of its instance, and the tool that of a container, from a configuration file."""
+    """The member uses the role of its instance. The tool uses the role of a container, from a configuration file."""
     cloud = closing(Cloud(tmp_path / "certificate", tmp_path / "key"))
     address = f"http://127.0.0.1:{cloud.server_address[1]}"
     network = {"HTTPS_PROXY": address, "NO_PROXY": "", "no_proxy": "", "AWS_EC2_METADATA_SERVICE_ENDPOINT": address}

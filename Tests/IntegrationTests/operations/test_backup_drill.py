@@ -1,5 +1,5 @@
-"""The disaster drill of the manual: encrypted backups, the loss of all members, and a restore with the same
-command for each of them."""
+"""The disaster recovery drill of the manual: encrypted backups, the loss of all members, and a restore with the same
+command for each member."""
 
 import re
 import shlex
@@ -60,7 +60,7 @@ def test_total_loss(closing, tmp_path):
     for member in cluster.members:
         member.kill()
         shutil.rmtree(member.data_dir)
-        # The report must not wait for a member's next turn.
+        # A member must report the loss without waiting for its next scheduled backup.
         member.flags += ["--backup-interval", "1h"]
     cluster.start()
     for member in cluster.members:
@@ -92,7 +92,7 @@ def test_total_loss(closing, tmp_path):
 
 @pytest.mark.skipif(not HAVE35, reason=WHY35)
 def test_keys(start, tmp_path, monkeypatch):
-    """Each recipient opens a backup, with our tools or with age and etcdutl. Nobody else does."""
+    """Each recipient can decrypt a backup, with our tools or with age and etcdutl. Nobody else can."""
     url = f"file://{tmp_path}/backups"
     key, spare, wrong = (tmp_path / name for name in ("key", "spare", "wrong"))
     new_key(wrong)

@@ -22,7 +22,7 @@ from test_full_disk import disk  # noqa: F401, a fixture
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
-# No scheduled backup falls into a test.
+# With this interval, no further backup is due during a test.
 RARELY = ["--backup-interval", "87600h"]
 
 
@@ -32,7 +32,7 @@ def access(store):
 
 
 def archived(member, count, value="value"):
-    """Writes keys, and returns a time after them when they are in the archive."""
+    """Writes keys, waits until they are in the archive, and returns a time after the writes."""
     await_archive(member)
     put(member, count, value)
     await_archive(member)
@@ -44,7 +44,7 @@ def await_log(member, text):
 
 
 def test_backups_on_the_data_disk(disk, closing):  # noqa: F811
-    """The backups rotate in what the member leaves, although the WAL has yet to grow."""
+    """The member deletes old backups early, to leave room for a WAL that has yet to grow."""
     # Without root, the old options name an owner that the user namespace does not know.
     harness.run([*disk.wrapper(), "mount", "--options-mode=ignore", "-o", "remount,size=512m", disk.place], check=True)
     member = closing(harness.Member("infra0", flags=backing_up(f"file://{disk.place}/b", "168")))
@@ -58,7 +58,7 @@ def test_backups_on_the_data_disk(disk, closing):  # noqa: F811
 
 
 def test_request_without_a_response(start, closing):
-    """The upload of a backup stalls. It is logged and repeated, and the database reuses its pages meanwhile."""
+    """The upload of a backup stalls. The member logs and retries it, and the database reuses its pages meanwhile."""
     class Stalling(Store):
         def respond(self, method, name, body, part):
             if method == "PUT" and not self.fault:
@@ -145,7 +145,7 @@ def test_survivor_behind_the_archive(start, url, tmp_path, how):  # noqa: F811
         assert "v3 keys:  3" in restore(member, *advice, "--dry-run").stdout
         assert "discards them" in harness.run([*recover, "--discard-newer"], check=True).stdout
     member.start([how] * (how != "recover") + ["--backup-interval", "1s"]).wait_ready()
-    # Overtaking the lost revisions must not hide the loss.
+    # The loss must still be reported after new writes have passed the lost revisions.
     put(member, 10)
     eventually(lambda: metric(member, "revision_went_back") == 1, 30, "the report")
     assert_recovered([member], {"key9": "value"})
@@ -175,7 +175,7 @@ def test_check_without_backups(closing, tmp_path):
         assert checked.returncode == 1 and "there are no backups" in checked.stderr
 
 
-def test_drill_beside_staging(start, closing, url, tmp_path):  # noqa: F811
+def test_drill_ignores_the_backups_of_staging(start, closing, url, tmp_path):  # noqa: F811
     production = start(flags=["--backup-url", url, *RARELY])
     await_log(production, "saved backup")
     (own,) = tmp_path.glob("backups/*.db")

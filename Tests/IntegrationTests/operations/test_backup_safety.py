@@ -1,5 +1,5 @@
-"""Backups never delete good backups: other lines of history with the same ids, a running copy,
-a full disk, and an S3 store that fails. `restore` does not guess, and `diagnose` names each fault."""
+"""A member never deletes good backups, despite other backup lines with the same IDs, a running copy, a full disk or a
+failing S3 store. `restore` does not guess, and `diagnose` names each fault."""
 
 import http.server
 import os
@@ -35,7 +35,7 @@ def put(member, count, value="value"):
 
 
 def await_backups(count, *members):
-    """Waits until these members have saved as many more."""
+    """Waits until these members have saved the given number of further backups."""
     def saved():
         return sum(member.log().count('"saved backup"') for member in members)
     before = saved()
@@ -58,7 +58,7 @@ def url(tmp_path):
 
 
 def test_empty_start(start, closing, url, tmp_path):
-    """The volume is missing: the same ids begin again at revision 1, and overtake the old revision."""
+    """The volume is missing, so a cluster with the same IDs begins at revision 1 and later passes the old revision."""
     member = start(flags=backing_up(url))
     put(member, 5, "good")
     await_backups(3, member)
@@ -77,8 +77,8 @@ def test_empty_start(start, closing, url, tmp_path):
     eventually(lambda: metric(member, "revision_went_back") == 0, 30, "the dismissal")
     member.kill()
     rows = listed(url)[0]
-    assert len({row[4] for row in rows}) == 1, "the same cluster id"
-    assert len(rows) - len(good) <= 3, "the new line has its own retention"
+    assert len({row[4] for row in rows}) == 1, "the same cluster ID"
+    assert len(rows) - len(good) <= 3, "the new backup line has its own retention"
     line, = {row[5] for row in rows if row[0] in good}
     assert f"--line {line}" in rejection(url, tmp_path)
     assert "no backups of the line 0" in rejection(url, tmp_path, "--line", "0")
@@ -92,7 +92,7 @@ def test_empty_start(start, closing, url, tmp_path):
 
 @pytest.mark.long
 def test_second_cluster(start, url):
-    """Staging with the same URL. Each cluster makes its own backups, and keeps those of the other."""
+    """A staging cluster has the same URL. Each cluster makes its own backups, and keeps those of the other cluster."""
     first = start(flags=backing_up(url, "0"))
     await_backups(2, first)
     good = names(url)
@@ -106,8 +106,8 @@ def test_second_cluster(start, url):
 
 @pytest.mark.parametrize("how", ["older copy", "restore"])
 @pytest.mark.long_except("older copy")
-def test_return_to_the_past(start, url, tmp_path, how):
-    """With the same ids, the member continues from a state before the last backups."""
+def test_member_returns_to_an_older_state(start, url, tmp_path, how):
+    """With the same IDs, the member continues from a state before the last backups."""
     member = start(flags=backing_up(url))
     put(member, 3)
     await_backups(2, member)
@@ -124,7 +124,7 @@ def test_return_to_the_past(start, url, tmp_path, how):
     await_backups(2, member)
     member.kill()
     good = names(url)
-    assert len({row[-1] for row in listed(url)[0]}) == 1, "a restart continues the line"
+    assert len({row[-1] for row in listed(url)[0]}) == 1, "a restart continues the backup line"
     shutil.rmtree(member.data_dir)
     shutil.move(past, member.data_dir)
     member.start().wait_ready()
@@ -144,7 +144,7 @@ def lines(url):
 @pytest.mark.parametrize("how", ["copied files", "other addresses"])
 @pytest.mark.long_except("other addresses")
 def test_moved_member(start, closing, url, how):
-    """It continues its line, so the retention removes the backups from before the move."""
+    """A moved member continues its backup line, so the retention deletes the backups from before the move."""
     member = start(flags=backing_up(url))
     await_backups(2, member)
     member.kill()
@@ -162,8 +162,8 @@ def test_moved_member(start, closing, url, how):
 @pytest.mark.parametrize("how", ["--force-new-cluster", "recover", pytest.param(
     "etcdutl", marks=pytest.mark.skipif(not HAVE35, reason=WHY35))])
 @pytest.mark.long_except("recover")
-def test_renewed_line(start, url, tmp_path, how):
-    """The ids stay the same, and nothing is lost, but the history may have gone another way."""
+def test_recovery_begins_a_new_backup_line(start, url, tmp_path, how):
+    """The IDs stay the same and nothing is lost, but the lineage may have diverged."""
     member = start(flags=backing_up(url))
     await_backups(2, member)
     member.kill()
@@ -180,14 +180,14 @@ def test_renewed_line(start, url, tmp_path, how):
     member.kill()
     first = names(url) - good
     member.start().wait_ready()
-    eventually(lambda: not first & names(url), 30, "the retention of the new line")
+    eventually(lambda: not first & names(url), 30, "the retention of the new backup line")
     assert good <= names(url) and len(lines(url)) == 2
     assert_recovered([member], {})
 
 
 @pytest.mark.long
 def test_copy_with_a_shorter_interval(start, closing, url):
-    """The line shows that its next backup is not due for long, so the original may still be running."""
+    """The backup line shows that its next backup is not due for a long time, so the original may still be running."""
     member = start(flags=["--backup-url", url, "--backup-interval", "1s", "--backup-retention", "0"])
     await_backups(3, member)
     member.terminate()
@@ -202,7 +202,7 @@ def test_copy_with_a_shorter_interval(start, closing, url):
 
 
 def test_running_copy(start, closing, url):
-    """Staging runs on a copy of the directory with the same URL, and keeps fewer backups."""
+    """A staging cluster runs on a copy of the data directory with the same URL, and keeps fewer backups."""
     def settings(retention):
         return ["--backup-url", url, "--backup-interval", "2s", "--backup-retention", retention]
 
@@ -219,7 +219,7 @@ def test_running_copy(start, closing, url):
     staging.start().wait_ready()
     put(staging, 5, "bad")
     await_backups(1, staging)
-    eventually(lambda: shared != last_line(staging) != last_line(member), 40, "a line of its own")
+    eventually(lambda: shared != last_line(staging) != last_line(member), 40, "a new backup line")
     await_backups(3, staging)
     await_backups(2, member)
     assert good <= names(url) and metric(member, "lost_total") == 0
@@ -228,8 +228,8 @@ def test_running_copy(start, closing, url):
 
 
 @pytest.mark.long
-def test_one_line_for_a_cluster(closing, url):
-    """Members that restart or join continue the line. A forced new cluster begins another one."""
+def test_one_backup_line_for_a_cluster(closing, url):
+    """Members that restart or join continue the backup line. --force-new-cluster begins a new one."""
     cluster = closing(harness.Cluster(3, flags=backing_up(url, "3"))).start()
     await_backups(2, *cluster.members)
     first = names(url)
@@ -257,7 +257,7 @@ def test_one_line_for_a_cluster(closing, url):
 
 
 def test_full_disk(disk, closing):  # noqa: F811
-    """Incomplete files and then the oldest backups make room, but never the last two."""
+    """To make room, the member deletes incomplete files and then the oldest backups, but never the last two."""
     member = closing(harness.Member("infra0", flags=backing_up(f"file://{disk.place}/b", "100")))
     member.wrapper = disk.wrapper()
     member.start().wait_ready()
@@ -269,7 +269,7 @@ def test_full_disk(disk, closing):  # noqa: F811
     member.resume()
     await_backups(3, member)
     eventually(lambda: not oldest.exists() and metric(member, "store_full"), 30, "a full store")
-    # No removal can make room for this database.
+    # No deletion can make room for this database.
     member.pause()
     disk.fill()
     member.resume()
@@ -354,7 +354,7 @@ def test_faulty_store(start, closing, fault):
     name = {"hangs": "backup-overdue", "full": "backup-store-full"}.get(fault, "backups-fail")
     eventually(lambda: name in diagnose("--endpoints", member.client), 20, name)
     if fault == "truncates files":
-        # A file that could not be removed after its check is not the backup of its interval.
+        # A file that could not be deleted after its check does not count as the backup of its interval.
         assert metric(member, "failures_total") - before <= metric(member, "consecutive_failures")
     store.fault = None
     store.released.set()
@@ -362,8 +362,8 @@ def test_faulty_store(start, closing, fault):
     assert fault == "full" or good <= set(store.files)
 
 
-def test_store_full_of_an_old_line(start, closing):
-    """The error names the command that makes room. It leaves one backup until the new line has one."""
+def test_store_full_of_an_old_backup_line(start, closing):
+    """The error names the command that makes room. That command keeps one old backup while the new line has none."""
     store = closing(Store())
     environment = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret",
                    "AWS_ENDPOINT_URL": f"http://127.0.0.1:{store.server_address[1]}"}
@@ -390,7 +390,7 @@ def set_corrupt(member, action, named):
 
 
 def test_corrupt_member(closing, url):
-    """The member that makes the backups is named by CORRUPT, and later no member in particular."""
+    """A CORRUPT alarm first names the member that makes the backups. A later alarm names no member."""
     cluster = closing(harness.Cluster(3, flags=backing_up(url))).start()
     leader = cluster.leader()
 
@@ -402,18 +402,18 @@ def test_corrupt_member(closing, url):
             return member.log().count("keys may be wrong")
         before = count()
         eventually(lambda: count() >= before + 2, 30, f"{member.name} skips its slot")
-    damaged = eventually(lambda: next((m for m in cluster.followers() if saved(m) >= 3), None), 40,
-                         "backups by one follower")
-    with Client(damaged.client) as client:
+    corrupted = eventually(lambda: next((m for m in cluster.followers() if saved(m) >= 3), None), 40,
+                           "backups by one follower")
+    with Client(corrupted.client) as client:
         named = client.call("Status").response.header.member_id
     set_corrupt(leader, "ACTIVATE", named)
     for member in cluster.members:
-        eventually(lambda: "are suspect" in member.log(), 30, "a line in the log")
-    kept, before = names(url), saved(damaged)
-    await_backups(3, *(member for member in cluster.members if member is not damaged))
-    assert saved(damaged) == before and kept < names(url)
+        eventually(lambda: "are suspect" in member.log(), 30, "a log message")
+    kept, before = names(url), saved(corrupted)
+    await_backups(3, *(member for member in cluster.members if member is not corrupted))
+    assert saved(corrupted) == before and kept < names(url)
     evidence = diagnose("--endpoints", leader.client)["corrupt"]["evidence"]
-    assert f"the backups that {damaged.name} made since the last clean check are suspect" in evidence
+    assert f"the backups that {corrupted.name} made since the last clean check are suspect" in evidence
 
     set_corrupt(leader, "ACTIVATE", 0)
     for member in cluster.members:

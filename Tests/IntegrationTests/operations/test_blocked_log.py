@@ -1,4 +1,4 @@
-"""A log that is not read stops neither a member or a proxy, nor its end."""
+"""A member or a proxy serves and shuts down normally although nobody reads its log."""
 
 import contextlib
 import fcntl
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="about our log
 
 
 class FullPipe:
-    """A named pipe without room."""
+    """A named pipe whose buffer is full."""
 
     def __init__(self, directory):
         self.path = str(directory / "pipe")
@@ -28,7 +28,7 @@ class FullPipe:
         self.text = b""
 
     def wrapper(self):
-        """Words that make the pipe the standard output and error of a program."""
+        """Returns a command prefix that redirects the standard output and error of a program to the pipe."""
         return ["sh", "-c", 'exec "$@" >"$0" 2>&1', self.path]
 
     def read(self):
@@ -97,7 +97,7 @@ def test_proxy_serves_and_stops(start, closing, pipe, kind):
 @pytest.mark.parametrize("words, code", [
     (["--listen-client-urls=http://{taken}", "--advertise-client-urls=http://{taken}"], 1),
     (["--no-such-flag"], 2), (["grpc-proxy", "start", "--listen-addr={taken}"], 1)])
-def test_failed_start_ends(closing, pipe, words, code):
+def test_failed_startup_exits(closing, pipe, words, code):
     taken = closing(socket.create_server(("127.0.0.1", harness.free_port())))
     member = closing(Member("m"))
     member.wrapper = pipe.wrapper()

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no c
 
 
 def test_texts():
-    """Every text of the page has a Chinese form, and no form is left over."""
+    """Every text of the page has a Chinese translation, and no translation is unused."""
     used, table = set(), (PAGE / "texts.js").read_text()
     for path in PAGE.glob("*.js"):
         text = path.read_text()
@@ -75,7 +75,8 @@ def test_findings_and_backups(start, visit, member, tmp_path):
 
 
 def test_findings_of_a_mixed_cluster(reference):
-    """An etcd reports little to its peers, which is no finding. Its end is one, as for diagnose."""
+    """An etcd member reports little to its peers, which is not a finding. Its failure is a finding,
+    as in `diagnose`."""
     def names(report):
         return {finding["name"] for finding in report["findings"]} - OF_LOAD
 
@@ -99,9 +100,9 @@ def test_folders(visit, member):
     page.wait_text("1,000")
     assert page.evaluate("[...document.querySelectorAll('.entries span')].map(each => each.innerText)"
                          ) == ["a/", "b"]
-    # Three for the names and the count, and one for the value.
+    # Three requests read the names and the count, and one reads the value.
     assert sum("/v3/kv/" in url for url in page.requests) <= 4
-    # By keyboard: to the address, from there to the first folder, and into it.
+    # The keyboard moves the focus to the address and then to the first folder, and opens that folder.
     for key in ("/", "ArrowDown", "ArrowRight"):
         page.press(key)
     page.wait("document.querySelectorAll('.entries li').length == 100")
@@ -110,7 +111,7 @@ def test_folders(visit, member):
 
 
 def test_hostile_keys(visit, member):
-    """Keys and values are text, whatever they contain."""
+    """The page shows keys and values as plain text, whatever they contain."""
     cases = [
         (b"", b"<img src=x onerror=alert(1)>", "<img src=x onerror=alert(1)>",
          "<script>alert(2)</script>", "<script>alert(2)</script>"),
@@ -158,7 +159,7 @@ def test_changes(visit, member):
     # The browser reports every response with an error.
     page.problems.clear()
     page.click("Delete")
-    # The one of the dialog.
+    # This click confirms the dialog.
     page.click("Delete")
     page.wait("!document.querySelector('.detail:not([hidden])')")
     assert "kvs" not in member.gateway("kv/range", key=b64("/live/b")).json()
@@ -170,7 +171,7 @@ def test_history(start, visit, member):
         def has_time(value):
             entries = [{"revision": str(put(own, "/undo/k", value))}]
             return int(own.gateway("history/times", entries=entries).json()["entries"][0].get("time", 0))
-        # A member that was kept from running does not know when the writes of that moment happened.
+        # A member that was stalled does not know when the writes of that moment happened.
         harness.eventually(lambda: has_time('{"color":"blue","size":1,"tax":7}')
                            and has_time('{"color":"red","size":1,"tax":9}'), 30, "the times of two writes")
         page = visit(own, "#v3:/undo/:k")
@@ -186,7 +187,7 @@ def test_history(start, visit, member):
     page = open_older(member)
     page.click("Restore")
     put(member, "/undo/k", "meanwhile")
-    # The one of the dialog.
+    # This click confirms the dialog.
     page.click("Restore")
     page.wait_text("The key has changed in the meantime.")
     page = open_older(member)
@@ -223,8 +224,8 @@ def test_v2_keys(visit, member):
         page.wait(outcome)
 
 
-def test_login(start, visit):
-    """Without login a visitor sees the login alone; afterwards what the API permits."""
+def test_authentication(start, visit):
+    """A visitor sees only the form for credentials. An authenticated user sees what the API permits."""
     member = start()
     put(member, "/public/a", "one")
     put(member, "/secret", "two")

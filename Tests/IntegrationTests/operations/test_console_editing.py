@@ -29,7 +29,7 @@ def wait_closed(page):
 
 
 def review(page):
-    """The lines that the editor shows as removed and added."""
+    """Returns the lines that the editor shows as deleted and added."""
     page.click("Review")
     return page.evaluate("[...document.querySelectorAll('dialog :is(del, ins)')].map(each => each.textContent.trim())")
 
@@ -128,7 +128,7 @@ def test_lost_response(visit, member):
     pytest.param('"' + "x y " * 100_000 + 'old"', id="line"),
 ])
 def test_large_values(visit, member, value):
-    """They can be shown, and their difference is the place that has changed."""
+    """The editor can show large values, and their diff shows the part that has changed."""
     put(member, "/large/k", value)
     page = visit(member)
     edit(page, "#v3:/large/:k", ("old", "new"))

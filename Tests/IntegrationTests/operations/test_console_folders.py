@@ -34,7 +34,7 @@ def delete(member, prefix):
 
 
 def stored(member, prefix):
-    """The values of the permanent keys below a prefix, and `None` for the others."""
+    """Returns the keys below a prefix with their values, or with `None` if a key has a lease."""
     return {base64.b64decode(kv["key"]): None if "lease" in kv else base64.b64decode(kv.get("value", ""))
             for kv in member.gateway("kv/range", **below(prefix)).json().get("kvs", [])}
 
@@ -44,7 +44,7 @@ def texts(page, selector):
 
 
 def groups(page):
-    """The headings of the lists in the dialog."""
+    """Returns the headings of the lists in the dialog."""
     return texts(page, "dialog .content > details > summary")
 
 
@@ -183,7 +183,7 @@ def test_live_v2_directories(visit, member):
 
 
 def test_restoration(visit, member):
-    """A folder that is gone is found from above. Its restoration spares leases and newer values."""
+    """A deleted folder is found from its parent. Restoring it skips leased keys and keeps newer values."""
     fill(member, (f"/site/shop/{number:03}" for number in range(300)))
     put_leased(member, "/site/shop/lock", "held")
     page = visit(member, "#v3:/site/shop/")
@@ -213,7 +213,7 @@ def test_restoration(visit, member):
     assert stored(member, "/site/") == {
         b"/site/shop/%03d" % number: {0: b"newer", 200: b"meanwhile"}.get(number, b"v") for number in range(300)}
     close(page)
-    # One key of the revision, whose newer value is then overwritten on purpose.
+    # Restores one key of the revision, and overwrites its newer value on purpose.
     page.wait_text("301 keys deleted")
     page.evaluate("document.querySelector('summary.lost').click()")
     page.wait("document.querySelector('summary.lost + div button')")
@@ -249,7 +249,7 @@ def test_undo_of_a_range(visit, member):
         b"/app/twice": b"old", b"/app/deleted": b"old", b"/app/newer": b"new", b"/app/password": b"new",
         b"/app/raced": b"meanwhile", b"/app/lock": None, b"/apple": b"worse"}
     close(page)
-    # The shortest run of revisions that is one entry.
+    # This is the shortest run of revisions that the page shows as one entry.
     keys = [f"/app/routes/{number:02}" for number in range(51)]
     fill(member, keys)
     for key in keys:
@@ -262,7 +262,7 @@ def test_undo_of_a_range(visit, member):
     assert stored(member, "/app/routes/") == {key.encode(): b"v" for key in keys}
 
 
-def test_later_changes_are_no_part_of_a_script(visit, member):
+def test_later_changes_are_not_part_of_a_script(visit, member):
     routes = [f"/later/routes/{number:02}" for number in range(52)]
     fill(member, [*routes, "/later/db/password"])
     written = [put(member, key, "wrong") for key in routes]
@@ -364,7 +364,7 @@ def test_proxy_that_holds_back_streams(visit, member):
         new TextEncoder().encode('{"result":{"created":true}}\n{"result":{"canceled":true}}\n')) }))""",
      "Watch", "The watch is interrupted"),
 ], ids=["v2", "tool", "watch"])
-def test_failure_is_no_empty_result(visit, member, place, path, response, click, shown):
+def test_failure_is_not_shown_as_an_empty_result(visit, member, place, path, response, click, shown):
     page = visit(member)
     page.wait_text("Members")
     page.evaluate(f"""{{
@@ -385,7 +385,7 @@ def test_search(visit, member):
     intercept(page, '"limit":2000', "if (count == 2) document.querySelector('.tool footer button').click();")
     page.call("Input.insertText", text="needle")
     page.click("Search")
-    # It waits after every 100 matches, and once because it was stopped.
+    # The search pauses after every 100 matches, and once because it was stopped.
     for matches, names in [(100, 991), (100, 991), (200, 1991)]:
         page.wait_text("Continue")
         assert f"Matches: {matches}. Names searched: {names:,} of 2,100." in page.text()
@@ -452,7 +452,7 @@ def test_invalid_files(visit, member):
 
 
 def test_lost_response(visit, member):
-    """Keys without a response count neither as written nor as not written, and the rest is left."""
+    """The import reports the result of keys without a response as unknown, and does not write the remaining keys."""
     entries = [{"key": f"/lost/{number}", "value": "v"} for number in range(300)]
     page = visit(member, "#v3:/lost/")
     choose(page, entries)
@@ -470,7 +470,7 @@ def test_lost_response(visit, member):
 
 @pytest.mark.long
 def test_limits(start, visit):
-    """A small member, and a user who may read one folder and write a part of it."""
+    """The member has low limits, and the user may read one folder and write a part of it."""
     member = start(flags=["--console", "read-write", "--quota-backend-bytes", str(2 << 20), "--max-txn-ops", "10"])
     fill(member, (f"/own/large/{number}" for number in range(100)), "x" * 10_000, count=10)
     delete(member, "/own/large/")
@@ -515,8 +515,8 @@ def test_read_only(start, visit):
 
 
 @pytest.mark.long
-def test_login_ends_while_writing(start, visit):
-    """The outcome is shown after the next login."""
+def test_token_becomes_invalid_while_writing(start, visit):
+    """The page shows the outcome after the user has authenticated again."""
     member = start(flags=["--console", "read-write"])
     enable_users(member)
     page = visit(member, "#v3:/")

@@ -27,7 +27,8 @@ def wait_row(page, *cells):
 
 
 def traffic(page):
-    """The number of requests for keys and leases since the last call, and the bytes of their response bodies."""
+    """Returns the number of requests for keys and leases since the last call, and the bytes of
+    their response bodies."""
     sizes = page.evaluate(r"""performance.getEntriesByType('resource')
         .filter(each => /\/v[23]\//.test(each.name)).map(each => each.decodedBodySize)""")
     page.evaluate("performance.clearResourceTimings()")
@@ -96,7 +97,8 @@ def test_v2_key_without_permission(start, visit):
     for path, body in [
             ("users/root", {"user": "root", "password": "r"}),
             ("roles/guest", {"role": "guest", "permissions": {"kv": {"read": [], "write": []}}}),
-            ("roles/few", {"role": "few", "permissions": {"kv": {"read": ["/dir", "/dir/", "/dir/open"], "write": []}}}),
+            ("roles/few", {"role": "few",
+                           "permissions": {"kv": {"read": ["/dir", "/dir/", "/dir/open"], "write": []}}}),
             ("users/ann", {"user": "ann", "password": "a", "roles": ["few"]}), ("enable", {})]:
         assert member.request("PUT", "/v2/auth/" + path, json_body=body).status in (200, 201)
     page = visit(member, "#v2:/dir/")

@@ -1,5 +1,5 @@
-"""The console on a bad day: what it shows is current or visibly old, and its login works with the
-certificates of the manual, or says why it cannot."""
+"""The console during failures: what it shows is current or marked as stale. Authentication works with the certificates
+of the manual, or the page says why it cannot."""
 
 import json
 import re
@@ -20,7 +20,7 @@ HEALTHY = "The cluster is healthy"
 
 
 def poll_until(page, text):
-    """Lets the page ask again at once, and waits for a text."""
+    """Makes the page poll at once, and waits for a text."""
     page.skip(3)
     page.wait_text(text)
 
@@ -57,7 +57,7 @@ def test_frozen_member(visit, member):
 
 
 def test_killed_member(visit, member):
-    """The watch begins again with the member, and admits its gap."""
+    """The watch resumes when the member restarts, and the page warns that changes may be missing."""
     page = visit(member, "#v3:/killed/")
     page.click("Watch")
     page.wait_text("Waiting for changes")
@@ -93,7 +93,7 @@ def test_healthy_only_if_known(visit, member):
     assert "unreachable" not in page.text()
 
 
-def test_verdict_needs_evidence(visit, member):
+def test_healthy_status_needs_evidence(visit, member):
     page = visit(member)
     page.wait_text("Members")
 
@@ -137,7 +137,7 @@ def test_leases_and_open_keys(visit, member):
     poll_until(pages[1], "The key has been deleted.")
 
 
-def test_login_without_leader(visit):
+def test_authentication_without_leader(visit):
     with harness.Cluster(size=2) as cluster:
         ours, other = cluster.members
         enable_users(ours)
@@ -157,7 +157,7 @@ def test_login_without_leader(visit):
 
 
 @pytest.mark.long
-def test_login_page_names_an_alarm(start, visit):
+def test_authentication_page_names_an_alarm(start, visit):
     member = start()
     member.gateway("maintenance/alarm", action="ACTIVATE", memberID=str(int(member.id(), 16)), alarm="NOSPACE")
     enable_users(member)
@@ -167,13 +167,14 @@ def test_login_page_names_an_alarm(start, visit):
 
 
 def commands(name, word):
-    """The blocks of a page of the manual that contain a word."""
+    """Returns the blocks of a page of the manual that contain a word."""
     text = (harness.ROOT / "packaging/manual" / name).read_text()
     return "".join(block for block in re.findall(r"```sh\n(.*?)```", text, re.S) if word in block)
 
 
 def test_certificates_of_the_manual(closing, tmp_path):
-    """A user logs in through a client certificate, which gives no rights. An edit outlasts the login."""
+    """A user authenticates over mTLS, where the certificate itself gives no permissions. An unsaved
+    edit survives the end of the session."""
     for program in ("chromium", "certutil"):
         if not shutil.which(program):
             pytest.skip(f"needs {program}")

@@ -1,4 +1,4 @@
-"""What a crash leaves behind: a record in every log, from which symbols give the lines."""
+"""A crash leaves a record in every log. The debug symbols turn that record into source lines."""
 
 import datetime
 import json
@@ -22,7 +22,7 @@ def record_in(text):
 
 
 def functions(record):
-    """The functions of the stack, by the command of the manual."""
+    """Returns the functions of the stack trace, as the command of the manual resolves them."""
     return harness.run(["addr2line", "-fipe", harness.OURS, *record["stack"].split()],
                        check=True, seconds=300).stdout
 
@@ -48,7 +48,7 @@ def test_record(start, tmp_path, name):
 
 
 def test_database_that_is_truncated_under_its_mapping(start):
-    """A real fault, on a thread of the member."""
+    """Causes a real memory fault on a thread of the member."""
     member = start()
     with Client(member.client) as client:
         for number in range(20):

@@ -1,4 +1,4 @@
-"""`diagnose`: what was checked in a healthy cluster, and the name of each fault that is made here on purpose."""
+"""`diagnose` lists what it has checked in a healthy cluster, and names each fault that these tests inject."""
 
 import contextlib
 import datetime
@@ -28,7 +28,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no s
 
 
 def diagnose(*words, ignored=OF_LOAD):
-    """The findings by name."""
+    """Returns the findings by name."""
     return {finding["name"]: finding for finding in diagnosis.report(*words)["findings"]
             if finding["name"] not in ignored}
 
@@ -40,7 +40,7 @@ def enable_auth(member):
         done(client.call("AuthEnable"))
 
 
-def carry_out(finding, member):
+def run_advice(finding, member):
     """Runs the command that a finding names."""
     _, *words = finding["next"][0].split()
     result = harness.run([harness.OURS, *words],
@@ -56,7 +56,7 @@ def cluster():
 
 @pytest.fixture(scope="module")
 def member():
-    """For faults of clients."""
+    """A single member for the tests of misbehaving clients."""
     made = harness.single()
     yield made
     made.close()
@@ -64,7 +64,7 @@ def member():
 
 @pytest.mark.smoke
 def test_healthy(cluster):
-    """On a busy machine, one slow sync of a member that has just started is a finding."""
+    """On a busy machine, one slow fsync of a member that has just started is a finding."""
     result = harness.run([harness.OURS, "diagnose", "--endpoints", cluster.members[0].client])
     assert (result.returncode, result.stderr) == (0, "")
     assert re.fullmatch(r"(the cluster is healthy|(warning: .* (is slow|slowly)\n(  .*\n)+\n)+"
@@ -88,13 +88,13 @@ def test_member_down(cluster):
 def test_member_not_started(cluster):
     with Client(cluster.leader().client) as client:
         def add():
-            """Rejected until all members have been connected for five seconds."""
+            """The cluster rejects this request until all members have been connected for five seconds."""
             answer = client.call("MemberAdd", peerURLs=["http://127.0.0.1:1"], isLearner=True)
             return answer if answer.ok else None
         added = harness.eventually(add, 20, "a new member")
         found = diagnose("--endpoints", cluster.members[0].client)["member-not-started"]
         assert "http://127.0.0.1:1" in found["evidence"]
-        carry_out(found, cluster.members[0])
+        run_advice(found, cluster.members[0])
         # The advice has not removed the member, which may be about to start.
         done(client.call("MemberRemove", ID=added.member.ID))
 
@@ -105,7 +105,7 @@ def test_alarm(cluster):
         number = client.status().header.member_id
         done(client.call("Alarm", action="ACTIVATE", memberID=number, alarm="NOSPACE"))
         found = diagnose("--endpoints", member.client)["no-space"]
-        carry_out(found, member)
+        run_advice(found, member)
         assert not done(client.call("Alarm")).alarms
 
 
@@ -126,8 +126,8 @@ def test_users(cluster):
             done(client.call("AuthDisable", metadata=[("token", token)]))
 
 
-def test_without_a_login_or_a_leader():
-    """The lost member's volume is missing, so it waits; as does one that is to join."""
+def test_without_credentials_or_a_leader():
+    """A member that has lost its volume waits, and so does a new member that wants to join."""
     with harness.Cluster(3, flags=CHEAP_PASSWORDS) as cluster:
         survivor, lost, dead = cluster.members
         enable_auth(survivor)
@@ -159,7 +159,7 @@ def test_without_a_login_or_a_leader():
 
 @pytest.mark.long_except("auto")
 @pytest.mark.parametrize("state", ["auto", "new"])
-def test_member_that_waits_to_form_a_cluster(closing, state):
+def test_member_that_waits_to_bootstrap(closing, state):
     member = closing(harness.Cluster(3)).members[0]
     member.state = state
     member.start()
@@ -224,15 +224,15 @@ def test_page_without_response(member, closing, page):
     assert found["severity"] == "unknown" and page in found["summary"]
 
 
-def test_port_without_pages(member, closing):
-    """As that of a healthy etcd with --listen-client-http-urls."""
+def test_port_that_serves_only_grpc(member, closing):
+    """A healthy etcd with --listen-client-http-urls has such a port."""
     relay = closing(Relay(member.address, lambda part, _: None if b"GET /" in part else part))
     result = harness.run([harness.OURS, "diagnose", "--endpoints", relay.url])
     assert result.returncode == 0 and "only gRPC" in result.stdout, result
 
 
 def test_absurd_metrics(member, closing):
-    """The page keeps its length."""
+    """The relay pads the changed line, so that the response keeps its length."""
     def change(part, _):
         return re.sub(rb"(?m)^# HELP process_open_fds .*$",
                       lambda line: b"process_open_fds 1e300".ljust(len(line[0])), part)
@@ -241,7 +241,7 @@ def test_absurd_metrics(member, closing):
 
 
 def test_other_endpoints(cluster, member, closing):
-    """Two for the same member of another cluster, and one that does not respond."""
+    """Two endpoints lead to the same member of another cluster, and one endpoint does not respond."""
     alias = closing(Relay(member.address, lambda part, _: part)).url
     closed = f"127.0.0.1:{harness.free_port()}"
     found = diagnose("--endpoints", f"{cluster.members[0].client},{member.client},{alias},{closed}")
@@ -261,7 +261,8 @@ def test_load_balancer(cluster, member, closing):
 
 
 def test_unusable_advertised_urls(closing):
-    """As with containers, seen from their host. Then an empty member takes the place of one."""
+    """The advertised URLs are unreachable, like those of containers from their host. Then an empty
+    member takes the place of a follower."""
     cluster = closing(harness.Cluster(3))
     for member in cluster.members:
         member.flags = ["--advertise-client-urls", f"http://127.0.0.1:{harness.free_port()}"]
@@ -289,21 +290,22 @@ def test_same_member_twice(closing, binary):
     for member in members:
         member.wait_ready()
     assert list(diagnose("--endpoints", closing(balancer(*members)).url)) == ["duplicate-member", "force-new-cluster"]
-    # Each of them rejects the tokens of the other.
+    # Each member rejects the tokens of the other member.
     for member in members:
         enable_auth(member)
-    assert "duplicate-member" in diagnose("--endpoints", ",".join(each.client for each in members), "--user=root:secret")
+    assert "duplicate-member" in diagnose("--endpoints", ",".join(each.client for each in members),
+                                          "--user=root:secret")
 
 
 def test_member_that_only_reads(start):
-    """Its size limit was meant as megabytes, and its files were deleted."""
+    """The request limit was meant as megabytes, and the data directory was deleted."""
     member = start(flags=["--max-request-bytes=10"])
     shutil.rmtree(member.data_dir)
     harness.eventually(lambda: b"files_missing 1\n" in member.request("GET", "/metrics").body, 20, "the metric")
     assert list(diagnose("--endpoints", member.client)) == ["files-missing", "write-failed"]
 
 
-def test_followers_without_link(closing):
+def test_followers_that_cannot_reach_each_other(closing):
     """Each member's peer URL is a relay, which closes the connections from a certain member."""
     cluster = closing(harness.Cluster(3))
     blocked = {}
@@ -327,7 +329,7 @@ def test_followers_without_link(closing):
 
 
 def test_leader_changes(cluster):
-    """The last one of this cluster, because the members remember them."""
+    """This must be the last test that uses the shared cluster, because the members remember the leader changes."""
     for _ in range(5):
         with Client(cluster.leader().client) as client:
             status = client.status()
@@ -358,7 +360,7 @@ def test_kept_watches(member):
 
 
 def test_polling(member):
-    """Over one connection, without waiting for each response."""
+    """The client polls over one connection, without waiting for each response."""
     stopped = threading.Event()
     count = 50
 
@@ -384,7 +386,7 @@ def test_polling(member):
 
 
 def test_slow_disk(closing):
-    """Each sync takes 0.15 s longer."""
+    """Each fsync takes 0.15 s longer."""
     member = closing(harness.Member("infra0"))
     member.wrapper = strace("-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_exit=150000")
     member.start().wait_ready()
@@ -394,39 +396,39 @@ def test_slow_disk(closing):
 
 
 def test_certificate(closing, tmp_path):
-    """It expires in three days, on both ports."""
-    authority = tls_certs.Authority(tmp_path, "ca")
+    """The certificate of both ports expires in three days."""
+    ca = tls_certs.CA(tmp_path, "ca")
     now = datetime.datetime.now(datetime.timezone.utc)
     dates = [(now + datetime.timedelta(days=days)).strftime("%y%m%d%H%M%SZ") for days in (-90, 3)]
-    pair = authority.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth", dates=dates)
+    pair = ca.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth", dates=dates)
     member = closing(tls_member.SecureMember(
-        "infra0", client_flags=tls_member.authority_flags(authority, pair),
-        peer_flags=tls_member.authority_flags(authority, pair, peer=True)))
+        "infra0", client_flags=tls_member.tls_flags(ca, pair),
+        peer_flags=tls_member.tls_flags(ca, pair, peer=True)))
     member.start().wait_ready()
-    found = diagnose("--endpoints", member.secure, "--cacert", authority.cert, "--cert", pair.cert,
+    found = diagnose("--endpoints", member.secure, "--cacert", ca.cert, "--cert", pair.cert,
                      "--key", pair.key)
-    # One authority signs the certificates of clients and members here.
+    # One CA signs the certificates of clients and members here.
     assert list(found) == ["certificate", "peer-port"]
     for place in (member.secure, member.peer, pair.cert):
         assert place in found["certificate"]["evidence"]
-    # Only the attempt to use the peer port without a certificate. The client learns of it first.
+    # The only rejection is the probe of the peer port without a certificate. The client sees it before it is logged.
     assert harness.eventually(lambda: member.log().count("rejected"), 10, "the rejection") == 1
 
 
 def test_wrong_connection_flags(closing, tmp_path):
-    authority, other = (tls_certs.Authority(tmp_path, name) for name in ("ca", "other"))
-    pair = authority.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-    stranger = other.leaf("stranger")
-    member = closing(tls_member.SecureMember("infra0", client_flags=tls_member.authority_flags(authority, pair)))
+    ca, other = (tls_certs.CA(tmp_path, name) for name in ("ca", "other"))
+    pair = ca.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    untrusted = other.leaf("stranger")
+    member = closing(tls_member.SecureMember("infra0", client_flags=tls_member.tls_flags(ca, pair)))
     member.start().wait_ready()
-    trust = ["--cacert", authority.cert]
+    trust = ["--cacert", ca.cert]
     for advice, *words in [
             (f"--endpoints {member.secure}", member.secure.replace("https", "http")),
             (f"--endpoints {member.client}", member.client.replace("http", "https"), "--command-timeout=2s"),
             ("--endpoints CLIENT-URL", member.peer),
             ("--cacert CA-FILE", member.secure, "--cacert", other.cert),
             ("--cert FILE --key FILE", member.secure, *trust),
-            ("--cert FILE --key FILE", member.secure, *trust, "--cert", stranger.cert, "--key", stranger.key),
+            ("--cert FILE --key FILE", member.secure, *trust, "--cert", untrusted.cert, "--key", untrusted.key),
             ("diagnose", member.secure.replace("127.0.0.1", "localhost"), *trust)]:
         (found,) = diagnose("--endpoints", *words).values()
         assert found["severity"] == "unknown" and found["next"][0].endswith(advice), found
@@ -434,12 +436,12 @@ def test_wrong_connection_flags(closing, tmp_path):
 
 def test_credentials_that_fail_only_later(closing, tmp_path):
     """A peer certificate of the wrong CA, and a wrong or missing password file."""
-    authority, other = (tls_certs.Authority(tmp_path, name) for name in ("ca", "other"))
+    ca, other = (tls_certs.CA(tmp_path, name) for name in ("ca", "other"))
     pairs = [issuer.leaf(name, san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-             for issuer, name in [(authority, "a"), (authority, "b"), (other, "wrong")]]
+             for issuer, name in [(ca, "a"), (ca, "b"), (other, "wrong")]]
     members = [closing(tls_member.SecureMember(
-        name, client_flags=tls_member.authority_flags(authority, pair),
-        peer_flags=tls_member.authority_flags(authority, pair, peer=True))) for name, pair in zip("ab", pairs)]
+        name, client_flags=tls_member.tls_flags(ca, pair),
+        peer_flags=tls_member.tls_flags(ca, pair, peer=True))) for name, pair in zip("ab", pairs)]
     for member in members:
         (tmp_path / member.name).write_text("secret\n")
         member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in members)
@@ -460,7 +462,7 @@ def test_credentials_that_fail_only_later(closing, tmp_path):
 
 
 def test_history(start, tmp_path):
-    """While the member serves, and from its files."""
+    """`diagnose` finds a large history both in a running member and in its data directory."""
     quota = 16 << 20
     member = start(flags=["--quota-backend-bytes", str(quota)])
     with Client(member.client) as client:
@@ -484,7 +486,7 @@ def test_full_database(start):
     found = harness.eventually(lambda: diagnose("--endpoints", member.client).get("space-low"), 20,
                                "the size after the next commit")
     assert re.search(r"prefixes: /logs/all/ 1\d MB, /users/ 3.\d MB", found["evidence"])
-    carry_out(found, member)
+    run_advice(found, member)
 
 
 def test_restored_from_different_backups(closing, start, tmp_path):

@@ -1,5 +1,5 @@
-"""Our etcdutl beside the tool of etcd 3.7, whose output is recorded in testdata/releases. This file,
-called as a program with the path of the released tool, records it again."""
+"""Compares our etcdutl with that of etcd 3.7, whose output is recorded in testdata/releases. To record it again, run
+this file with the path of the released tool."""
 
 import json
 import pathlib
@@ -37,13 +37,13 @@ LINES = [
     *(f"hashkv image.db -w {form}" for form in FORMATS),
 ]
 LOG = re.compile(r"info\t|\d{4}-\d\d-\d\dT\S+\tinfo\t")
-# Commands and advice that only ours has.
+# Commands and advice that only our tool has.
 OWN = re.compile(r"  (check|recover) |   the value must be ")
 
 
 def outcome(program, line, folder):
-    """Exit code, output and messages without the log, for a new copy of the image: the released tool
-    changes it."""
+    """Returns the exit code, the output and the errors, without log messages. Each run gets a new copy of the snapshot,
+    because the released tool changes it."""
     shutil.copy(folder / "original.db", folder / "image.db")
     result = subprocess.run([program, *line.split()], cwd=folder, capture_output=True, text=True,
                             timeout=60)
@@ -60,7 +60,7 @@ def image(folder):
 
 @pytest.fixture(scope="module")
 def place(tmp_path_factory):
-    """A folder with the snapshot and our program by the name of etcd's tool."""
+    """A folder with the snapshot, and with our program under the name of etcd's tool."""
     folder = image(tmp_path_factory.mktemp("etcdutl"))
     (folder / "etcdutl").symlink_to(harness.OURS)
     return folder
@@ -90,7 +90,7 @@ TYPED = {
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 @pytest.mark.long_except("bash")
 def test_completion(place, shell):
-    """Every shell reads its script, and bash offers what fits."""
+    """Every shell accepts its completion script, and bash offers the right words."""
     script = subprocess.run([place / "etcdutl", "completion", shell], capture_output=True,
                             text=True, check=True).stdout
     (place / shell).write_text(script)

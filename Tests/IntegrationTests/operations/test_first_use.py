@@ -1,4 +1,4 @@
-"""What a new user meets: help, the advice after mistakes, the end of the start, and the pages."""
+"""What a new user sees: the help, the advice after mistakes, the last messages of the startup, and the HTTP pages."""
 
 import gzip
 import os
@@ -74,7 +74,7 @@ def test_copied_variable():
 
 
 def test_etcdctl_is_brief_on_a_terminal(tmp_path):
-    """Elsewhere it shows the usage, like etcd's (test_etcdctl_commands.py)."""
+    """Without a terminal, etcdctl shows the usage, like etcd's (test_etcdctl_commands.py)."""
     (tmp_path / "etcdctl").symlink_to(harness.OURS)
     screen, terminal = pty.openpty()
     with open(screen, "rb", buffering=0) as screen, open(terminal, "wb") as terminal:
@@ -85,8 +85,8 @@ def test_etcdctl_is_brief_on_a_terminal(tmp_path):
     assert shown.startswith(b"Error: unknown flag: --nosuch\r\nRun 'etcdctl get --help'")
 
 
-def test_copied_flag_is_no_key(start):
-    """etcdctl takes it for the end of a range, and deletes all keys from the first one on."""
+def test_flag_with_a_typographic_dash_is_not_a_key(start):
+    """etcd's etcdctl takes such a flag for the end of a range, and deletes all keys from the first one on."""
     member = start()
     ctl = f"ctl --endpoints {member.client}"
     assert run(f"{ctl} put z 1").returncode == 0
@@ -105,7 +105,7 @@ def test_copied_flag_is_no_key(start):
 
 
 @pytest.mark.parametrize("console", ["read-only", "off"])
-def test_end_of_start(start, console):
+def test_end_of_startup(start, console):
     member = start(flags=["--console", console])
     harness.eventually(lambda: "member has started" in member.log(), 20, "the last line")
     found = messages(member)
@@ -126,7 +126,7 @@ def test_warning_about_tokens_needs_users(start):
     harness.eventually(lambda: member.log().count(TOKENS) == 1, 20, "the warning")
     member.terminate()
     member.start()
-    harness.eventually(lambda: member.log().count(TOKENS) == 2, 20, "the warning of the start")
+    harness.eventually(lambda: member.log().count(TOKENS) == 2, 20, "the warning at startup")
 
 
 @pytest.mark.parametrize("kind", ["member", "proxy", "grpc-proxy"])

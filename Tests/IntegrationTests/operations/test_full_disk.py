@@ -1,6 +1,6 @@
-"""The disk fills up: writes are refused with a clear error, reads go on, and when there is space
-again writes go on too, without a restart and without the loss of anything acknowledged. The data
-directory lies on a small tmpfs that only the member's mount namespace can see."""
+"""On a full disk, a member rejects writes with a clear error and still serves reads. When there is space again, writes
+continue without a restart, and no acknowledged write is lost. The data directory is on a small tmpfs that only the
+member's mount namespace can see."""
 
 import os
 import subprocess
@@ -8,16 +8,16 @@ import subprocess
 import pytest
 
 import harness
-from damage import fill
+from corruption import fill
 from recovery import assert_recovered
 from test_diagnose import diagnose
 from v3_client import Client
 
-# Room for four log segments of 64 MB; a member may have two of them reserved beforehand.
+# Room for four WAL segments of 64 MB. A member may have preallocated two of them.
 DISK_MIB = 320
 VALUE = "v" * 200_000
-# More than two reserved segments hold, less than the empty disk.
-MOST_WRITES = 720
+# These writes exceed two preallocated segments, but fit on the empty disk.
+MAX_WRITES = 720
 KEYS = 20
 
 pytestmark = pytest.mark.skipif(
@@ -79,9 +79,9 @@ def prepare(disk, member):
 
 
 def write_until_refused(member):
-    """The last acknowledged number of every key, and the answer that refused the next write."""
+    """Returns the last acknowledged number of every key, and the response that rejected the next write."""
     kept = {}
-    for number in range(MOST_WRITES):
+    for number in range(MAX_WRITES):
         key = f"/fill/{number % KEYS}"
         # Python would take longer to escape the value than the member to store it.
         answer = member.request("PUT", member.key(key), form=f"value={number}%3A{VALUE}", timeout=20)
@@ -92,14 +92,14 @@ def write_until_refused(member):
 
 
 def check_kept(member, kept, refused):
-    """Every key as acknowledged; the refused write may have taken effect after all."""
+    """Asserts that every key has its acknowledged value. The rejected write may also have taken effect."""
     for key, number in kept.items():
         found = int(member.value(key, "?quorum=true").split(":")[0])
         assert found in (number, refused), f"{key} reads {found}, {number} was acknowledged"
 
 
 def health(member):
-    """Whether /health, /readyz and the health service of gRPC call the member healthy."""
+    """Returns whether /health, /readyz and the health service of gRPC call the member healthy."""
     with Client(member.client) as client:
         return [member.request("GET", page).status == 200 for page in ("/health", "/readyz")] + [
             client.call("Health.Check").status == 1]
@@ -120,7 +120,7 @@ def test_single_member(disk):
         refused = max(kept.values()) + 1
         assert answer.status >= 500 and answer.json()["errorCode"] == 300, answer
         assert "space" in answer.json()["cause"]
-        # Reads go on, more writes are refused at once, the member stays.
+        # The member keeps running, serves reads, and rejects further writes at once.
         assert member.value("/before") == "1"
         assert member.put("/refused", "x").status >= 500
         harness.eventually(lambda: not any(health(member)), 15, "an unhealthy member")
@@ -142,7 +142,7 @@ def test_single_member(disk):
 
 
 def test_full_from_the_start(disk):
-    """No space to begin with: the reason is in the log, not a mystery."""
+    """If the disk is already full at startup, the log says so."""
     member = prepare(disk, harness.Member("infra0"))
     try:
         disk.fill()
@@ -155,8 +155,8 @@ def test_full_from_the_start(disk):
 
 @pytest.mark.long
 def test_one_of_three(disk):
-    """The leader's disk is full: another one leads, the two make progress, and it rejoins
-    afterwards."""
+    """The leader's disk is full. Another member becomes the leader, writes continue, and the old
+    leader catches up afterwards."""
     # On a busy machine, a shorter timeout lets the followers elect a leader before the disk is full.
     cluster = harness.Cluster(3, flags=["--election-timeout", "5000"])
     poor = prepare(disk, cluster.members[0])
@@ -169,7 +169,7 @@ def test_one_of_three(disk):
             assert answer.status == 200, answer
         harness.eventually(poor.is_leader, 15, "the member with the small disk leads")
         disk.fill()
-        for number in range(MOST_WRITES):
+        for number in range(MAX_WRITES):
             key, value = f"/fill/{number % KEYS}", f"{number}:{VALUE}"
             answer = rich.request("PUT", rich.key(key), form={"value": value}, timeout=20)
             # While leadership moves away from the full member, a write may fail.

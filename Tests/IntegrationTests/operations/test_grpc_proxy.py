@@ -1,5 +1,5 @@
-"""The gRPC proxy: the responses through ours are those of the member behind it, and those through the
-proxy of etcd 3.5.1; and both proxies work side by side on one cluster."""
+"""Our gRPC proxy returns the same responses as the member behind it, and as the proxy of etcd 3.5.1. Both proxies work
+side by side on one cluster."""
 
 import json
 import os
@@ -16,7 +16,7 @@ import v3_table_kv
 import v3_table_streams
 from harness import OURS, Cluster, Member, eventually, is_go, run
 from notify_socket import NotifySocket
-from tls_certs import Authority
+from tls_certs import CA
 from v3_client import Answer, Client, done
 from v3_proxy import Proxy
 from v3_reference import ETCD35, ETCDCTL35
@@ -29,8 +29,8 @@ ours_only = pytest.mark.skipif(is_go(OURS), reason="the reference does otherwise
 
 
 class ProxyTwins(Twins):
-    """Two members of etcd with equal ids. Our proxy is in front of the second one, and `front` (a
-    program, or None) in front of the first one."""
+    """Two members of etcd with equal IDs. Our proxy is in front of the second one, and `front` (a program, or None) in
+    front of the first one."""
 
     def __init__(self, front=None):
         super().__init__(ours=ETCD35)
@@ -70,7 +70,7 @@ def test_same_as_member(table):
 
 
 def stops_reference(fields):
-    """Whether a request contains an empty operation, which ends etcd's proxy."""
+    """Returns whether a request contains an empty operation, which crashes etcd's proxy."""
     if isinstance(fields, dict):
         return any(stops_reference(value) or name in ("success", "failure") and {} in value
                    for name, value in fields.items())
@@ -80,7 +80,7 @@ def stops_reference(fields):
 @pytest.mark.parametrize("table", ["kv", "lease", "maintenance"])
 @pytest.mark.long_except("lease")
 def test_same_as_reference(table):
-    """Of errors of keys and leases, etcd's proxy loses the code."""
+    """etcd's proxy loses the status code of errors about keys and leases."""
     cases = [case for case in TABLES[table] if not stops_reference(case.fields)]
     with ProxyTwins(ETCD35) as pair:
         for case in cases:
@@ -102,7 +102,7 @@ def test_same_streams():
     with ProxyTwins() as shared:
         for name, script in v3_table_streams.SCRIPTS.items():
             if name == "progress without watches":
-                # etcd 3.5.1 responds to it; later releases, our member and our proxy do not.
+                # etcd 3.5.1 responds to this request. Later releases, our member and our proxy do not.
                 continue
             if v3_table_streams.FILLED[0] in script:
                 with ProxyTwins() as own:
@@ -134,7 +134,7 @@ def test_shared_watches(start, closing):
     eventually(lambda: metric(page(member, "/metrics"), "etcd_debugging_mvcc_watcher_total") <= 2,
                20, "one watch")
     assert metric(page(proxy, "/proxy/metrics"), "etcd_grpc_proxy_watchers_coalescing_total") > 0
-    # Past the proxy, and through it.
+    # One write goes directly to the member, and one through the proxy.
     with Client(member.client) as direct:
         direct.put("k", "1")
     clients[0].put("k", "2")
@@ -149,7 +149,7 @@ def test_shared_watches(start, closing):
 
 @ours_only
 def test_watches_share_streams(start, closing):
-    """More watches than the member allows streams; a stream ends with its last watch."""
+    """The proxy serves more watches than the member allows streams. A stream ends with its last watch."""
     member = start(flags=["--max-concurrent-streams=10"])
     client = closing(Client(closing(Proxy(OURS, [member.client])).start().client))
 
@@ -166,28 +166,28 @@ def test_watches_share_streams(start, closing):
 
 @ours_only
 def test_calls_wait_for_a_restart(start, closing):
-    """As with etcd's proxy, also the streams that require a leader continue afterwards."""
+    """As with etcd's proxy, even the streams that require a leader continue after the restart."""
     member = start()
     client = closing(Client(closing(Proxy(OURS, [member.client])).start().client))
     lease = client.grant(600).ID
-    watch, renewals = closing(client.watch("k")), closing(client.stream("LeaseKeepAlive"))
+    watch, keep_alives = closing(client.watch("k")), closing(client.stream("LeaseKeepAlive"))
     demanding = [closing(client.stream(method, metadata=[("hasleader", "true")]))
                  for method in ("Watch", "LeaseKeepAlive")]
     member.kill()
     assert client.call("Range", key="k", timeout=0.5).code == "DEADLINE_EXCEEDED"
     put = in_background(lambda: client.put("k", "1"))
-    renewals.send({"ID": lease})
+    keep_alives.send({"ID": lease})
     demanding[0].send({"create_request": {"key": "k"}})
     demanding[1].send({"ID": lease})
     member.start()
     assert watch.next().events[0].kv.mod_revision == put().header.revision
-    assert renewals.next().TTL == 600
+    assert keep_alives.next().TTL == 600
     assert demanding[0].next().created and demanding[1].next().TTL == 600
 
 
 @ours_only
 def test_stopped_member(closing):
-    """The clients of all event loops avoid it, and /health agrees with them."""
+    """The clients of all event loops avoid the stopped member, and /health agrees with them."""
     cluster = closing(Cluster(3))
     cluster.start()
     proxy = closing(Proxy(OURS, [member.client for member in cluster.members])).start()
@@ -206,7 +206,7 @@ def test_stopped_member(closing):
 
 @ours_only
 def test_member_dies(closing):
-    """A watch, renewals and reads continue with another member."""
+    """A watch, keep-alives and reads continue with another member."""
     cluster = closing(Cluster(3, binaries=[ETCD35] * 3))
     cluster.start()
     proxy = closing(Proxy(OURS, [member.client for member in cluster.members])).start()
@@ -216,18 +216,18 @@ def test_member_dies(closing):
     # A leader of etcd 3.5.1 denies a lease whose grant it has not applied yet.
     for member in cluster.members:
         closing(Client(member.client)).get("k")
-    renewals = client.stream("LeaseKeepAlive", {"ID": lease})
-    assert renewals.next().TTL == 60
+    keep_alives = client.stream("LeaseKeepAlive", {"ID": lease})
+    assert keep_alives.next().TTL == 60
     for member in cluster.members[:2]:
         member.kill()
         eventually(lambda: client.call("Put", key="k", value=member.name).ok, 30, "a write")
         while watch.next().events[-1].kv.value != member.name.encode():
             pass
-        renewals.send({"ID": lease})
-        assert renewals.next().TTL == 60
+        keep_alives.send({"ID": lease})
+        assert keep_alives.next().TTL == 60
         member.start().wait_ready()
     watch.close()
-    renewals.close()
+    keep_alives.close()
 
 
 @ours_only
@@ -280,7 +280,7 @@ def test_namespace(start, closing):
 
 
 def test_registration(start, closing):
-    """Clients of both proxies find both."""
+    """The clients of either proxy discover both proxies."""
     member = start(binary=ETCD35)
     flags = ["--resolver-prefix=/proxies", "--resolver-ttl=20"]
     ours, theirs = (closing(Proxy(program, [member.client], flags)).start()
@@ -316,7 +316,7 @@ def test_leasing(start, closing):
         for client in clients:
             assert client.value("k") == str(number).encode()
     if not is_go(OURS):
-        # The owner reads without its member.
+        # The proxy that owns the key serves reads without its member.
         harness.eventually(lambda: clients[0].value("own") is None and owner(member, "own"),
                            20, "an owned key")
         member.pause()
@@ -381,21 +381,21 @@ def test_pages(start, closing):
 
 
 def test_tls(closing, tmp_path):
-    """Certificates on both sides; one with a common name would make all clients one user."""
-    authority = Authority(tmp_path, "authority")
-    server = authority.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-    client = authority.leaf("client", cn="", usage="clientAuth")
-    named = authority.leaf("named", cn="root", usage="clientAuth")
+    """The proxy uses TLS on both sides. A certificate with a common name would make all its clients one user."""
+    ca = CA(tmp_path, "authority")
+    server = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    client = ca.leaf("client", cn="", usage="clientAuth")
+    named = ca.leaf("named", cn="root", usage="clientAuth")
     secure = f"https://127.0.0.1:{harness.free_port()}"
     member = closing(Member("secure", ETCD35, flags=[
         "--listen-client-urls", secure, "--advertise-client-urls", secure, "--cert-file",
-        server.cert, "--key-file", server.key, "--trusted-ca-file", authority.cert,
+        server.cert, "--key-file", server.key, "--trusted-ca-file", ca.cert,
         "--client-cert-auth"])).start()
-    flags = ["--cacert", authority.cert, "--cert-file", server.cert, "--key-file", server.key,
-             "--trusted-ca-file", authority.cert]
+    flags = ["--cacert", ca.cert, "--cert-file", server.cert, "--key-file", server.key,
+             "--trusted-ca-file", ca.cert]
     proxy = closing(Proxy(OURS, [secure], [*flags, "--cert", client.cert, "--key", client.key]))
     proxy.start()
-    words = ["--cacert", authority.cert, "--cert", client.cert, "--key", client.key]
+    words = ["--cacert", ca.cert, "--cert", client.cert, "--key", client.key]
     eventually(lambda: "OK" in proxy.ctl(*words, "--endpoints", f"https://{proxy.place}", "put",
                                          "k", "v", check=False), harness.READY_SECONDS, "a write")
     assert "OK" not in proxy.ctl("put", "k", "v", "--command-timeout=2s", check=False)
@@ -408,7 +408,8 @@ def test_tls(closing, tmp_path):
 
 @ours_only
 def test_service(start, closing, tmp_path):
-    """Ready and alive for systemd; SIGTERM ends watches so that clients connect again elsewhere."""
+    """The proxy reports readiness and liveness to systemd. SIGTERM ends watches, so that clients
+    reconnect elsewhere."""
     member = start(binary=ETCD35)
     with NotifySocket(tmp_path) as systemd:
         proxy = closing(Proxy(OURS, [member.client], environment={

@@ -1,5 +1,4 @@
-"""A disk whose syncs are slow or do not return delays the writes of its member, and nothing else
-(Threads.md)."""
+"""A slow or hanging fsync delays the writes of its member, and nothing else (Threads.md)."""
 
 import os
 
@@ -38,7 +37,7 @@ def test_every_connection_is_served(closing):
     assert_recovered([member], {"key": ""})
 
 
-def test_leader_gives_way(closing):
+def test_leader_with_a_hanging_disk_is_replaced(closing):
     with harness.Cluster() as cluster:
         leader, followers = cluster.leader(), cluster.followers()
         client = closing(Client(followers[0].client))
@@ -52,7 +51,7 @@ def test_leader_gives_way(closing):
         assert_recovered(cluster.members, {"key": "1"})
 
 
-def test_slow_leader_gives_way(closing):
+def test_leader_with_a_slow_disk_is_replaced(closing):
     with harness.Cluster() as cluster:
         leader, followers = cluster.leader(), cluster.followers()
         client = closing(Client(followers[0].client))

@@ -1,5 +1,4 @@
-"""The log: etcd's fields, its forms and destinations, rotation, the level at run time, and what is
-told of slow requests."""
+"""The log: etcd's fields, formats and outputs, rotation, changing the level at run time, and slow requests."""
 
 import gzip
 import json
@@ -20,7 +19,7 @@ def lines(text):
     return [json.loads(line) for line in text.splitlines() if line.startswith("{")]
 
 
-def test_json_form(start):
+def test_json_format(start):
     member = start()
     member.terminate()
     found = lines(member.log())
@@ -35,7 +34,7 @@ def test_json_form(start):
                    "published local member to cluster through raft",
                    "received signal; shutting down", "closing etcd server", "closed etcd server"):
         assert wanted in said, wanted
-    # The lines of consensus have its name, and nothing but their text.
+    # Raft's messages have the logger name "raft", and no metadata.
     raft = [line for line in found if line.get("logger") == "raft"]
     assert [line for line in raft if re.search(r"became leader at term \d+$", line["msg"])]
     assert all(set(line) <= {"level", "ts", "logger", "caller", "msg"} for line in raft)
@@ -60,8 +59,8 @@ def test_lines_that_tools_wait_for(closing):
     assert_counts(1, after="member has started")
 
 
-def test_defragmentation_at_start(start):
-    """Only if it frees as much as --bootstrap-defrag-threshold-megabytes."""
+def test_defragmentation_at_startup(start):
+    """The member defragments only if that frees at least --bootstrap-defrag-threshold-megabytes."""
     member = start(flags=["--bootstrap-defrag-threshold-megabytes", "1000"])
     with Client(member.client) as client:
         # The newest versions are at the end, so that the file does not shrink by itself.
@@ -77,7 +76,7 @@ def test_defragmentation_at_start(start):
     assert os.path.getsize(database) < size / 2
 
 
-def test_console_form(start):
+def test_console_format(start):
     member = start(flags=["--log-format", "console"])
     found = [line.split("\t") for line in member.log().splitlines()[1:]]
     assert all(len(parts) in (4, 5, 6) and parts[1] in ("info", "warn") for parts in found)
@@ -91,8 +90,8 @@ def rotating(path, more=""):
 
 
 def fill(member, log):
-    """More than a megabyte of lines: at debug, every unary call is told, up to a hundred in a
-    second; each byte of these keys takes five in the log."""
+    """Causes more than a megabyte of log messages. The debug level logs up to 100 unary calls per second, and each byte
+    of these keys takes five bytes in the log."""
     ranges = [{"request_range": {"key": bytes(256)}}] * 10
     with Client(member.client) as client:
         for _ in range(90):
@@ -109,7 +108,7 @@ def test_rotation(start, tmp_path):
     assert len(names) == 2 and names[1] == "member.log", names
     assert re.fullmatch(r"member-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}\.log", names[0])
     assert 900_000 < os.path.getsize(tmp_path / names[0]) <= 1 << 20
-    # Not a line is lost or cut.
+    # No line is lost or truncated.
     whole = (tmp_path / names[0]).read_text() + log.read_text()
     assert len(lines(whole)) == len(whole.splitlines())
 
@@ -119,7 +118,7 @@ def test_rotation_compresses(start, tmp_path):
     member = start(flags=rotating(log, ', "compress": true'))
     fill(member, log)
     packed = harness.eventually(
-        lambda: [n for n in os.listdir(tmp_path) if n.endswith(".log.gz")], 20, "a packed file")
+        lambda: [n for n in os.listdir(tmp_path) if n.endswith(".log.gz")], 20, "a compressed file")
     harness.eventually(
         lambda: not [n for n in os.listdir(tmp_path) if re.search(r"\d\.log$", n)], 20,
         "the original gone")
@@ -163,8 +162,8 @@ def test_level_at_run_time(start):
     assert member.request("GET", "/config/local/log").status == 405
 
 
-def test_slow_requests_are_told(start):
-    """With what they asked for, and no values."""
+def test_slow_requests_are_logged(start):
+    """The message describes the request, but contains no values."""
     member = start(flags=["--warning-unary-request-duration", "1ms",
                           "--warning-apply-duration", "1ms"])
     with Client(member.client) as client:
@@ -186,8 +185,8 @@ def test_slow_requests_are_told(start):
     assert "secret" not in member.log()
 
 
-def test_refused_requests_are_told(start):
-    """At apply; what has been compacted already is no failure, nor is a refusal of the v2 API."""
+def test_rejected_requests_are_logged(start):
+    """A request that fails when it is applied is logged, except for an outdated compaction and errors of the v2 API."""
     member = start()
     with Client(member.client) as client:
         refused = client.call("Put", key=b"key", value=b"secret", lease=99)
@@ -197,15 +196,15 @@ def test_refused_requests_are_told(start):
         assert client.call("Compact", revision=1).code == "OUT_OF_RANGE"
     assert member.delete("/missing").status == 404
     assert member.put("/last", "1").status == 201
-    told = [line for line in lines(member.log()) if line["msg"] == "failed to apply request"]
-    assert len(told) == 1 and told[0]["level"] == "warn"
-    assert 'put:<key:"key" value_size:6 lease:99 >' in told[0]["request"]
-    assert told[0]["error"] == refused.message and told[0]["response"] == ""
-    assert re.fullmatch(r"\d+(\.\d+)?(ns|µs|ms|s)", told[0]["took"])
+    logged = [line for line in lines(member.log()) if line["msg"] == "failed to apply request"]
+    assert len(logged) == 1 and logged[0]["level"] == "warn"
+    assert 'put:<key:"key" value_size:6 lease:99 >' in logged[0]["request"]
+    assert logged[0]["error"] == refused.message and logged[0]["response"] == ""
+    assert re.fullmatch(r"\d+(\.\d+)?(ns|µs|ms|s)", logged[0]["took"])
     assert "secret" not in member.log()
 
 
-def test_alarms_and_compactions_are_told(start):
+def test_alarms_and_compactions_are_logged(start):
     member = start()
     with Client(member.client) as client:
         for n in range(20):
@@ -220,15 +219,15 @@ def test_alarms_and_compactions_are_told(start):
     assert "alarm disarmed" in found
 
 
-def test_snapshots_are_told(start):
+def test_snapshots_are_logged(start):
     member = start(flags=["--snapshot-count", "10"])
     for n in range(30):
         member.put("/k", str(n))
     harness.eventually(lambda: {"triggering snapshot", "saved snapshot to disk"} <= {
-        line["msg"] for line in lines(member.log())}, 20, "a snapshot told")
+        line["msg"] for line in lines(member.log())}, 20, "a logged snapshot")
 
 
-def test_lost_peers_are_told():
+def test_lost_peers_are_logged():
     with harness.Cluster(3) as cluster:
         leader = cluster.leader()
         cluster.followers()[0].kill()
@@ -239,7 +238,7 @@ def test_lost_peers_are_told():
 
 
 def test_compaction_hashes():
-    """Members compare them, and HashKV at the revision of a compaction stays as it was."""
+    """Members compare their compaction hashes, and HashKV at the revision of a compaction does not change."""
     flags = ["--experimental-compact-hash-check-enabled",
              "--experimental-compact-hash-check-time", "1s"]
     with harness.Cluster(3, flags=flags) as cluster:
@@ -255,7 +254,7 @@ def test_compaction_hashes():
 
 
 def test_two_clusters():
-    """A member with another token is named in both logs, with the correction."""
+    """If a member has another cluster token, both logs name it and say how to correct that."""
     with harness.Cluster(3) as cluster:
         other = cluster.members[2]
         other.kill()

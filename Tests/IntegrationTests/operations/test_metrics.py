@@ -1,5 +1,5 @@
-"""/metrics against the list of the specification, against etcd 3.5 and promtool, and its counters
-against the load that was sent."""
+"""Compares /metrics with the specification and with etcd 3.5, checks it with promtool, and compares its counters with
+the load that was sent."""
 
 import contextlib
 import re
@@ -16,7 +16,7 @@ from watching import Watch
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="about our /metrics")
 
-# Families of the list, by type; those that dashboards and alerts of etcd read come first.
+# The metric families of the specification, by type. Those that etcd's dashboards and alerts read come first.
 DASHBOARDS = {
     "counter": """etcd_server_leader_changes_seen_total etcd_server_proposals_failed_total
         etcd_network_peer_sent_bytes_total etcd_network_peer_received_bytes_total
@@ -94,14 +94,14 @@ NOT_OURS = {
     r"etcd_http_.*": "names of 2.3",
     r"etcd_debugging_mvcc_range_total": "removed in 3.6",
 }
-# Names that promtool would have chosen otherwise are etcd's.
+# promtool objects to these names, but they are etcd's.
 CHOSEN_BY_ETCD = ("non-counter metrics should not have \"_total\" suffix",
                   "counter metrics should have \"_total\" suffix",
                   "use base unit \"seconds\" instead of \"milliseconds\"")
 
 
 class Page:
-    """/metrics, read."""
+    """The parsed response of /metrics."""
 
     def __init__(self, member):
         self.text = member.request("GET", "/metrics").body.decode()
@@ -118,7 +118,7 @@ class Page:
         return self.samples.get((name, frozenset(labels.items())), 0.0)
 
     def label_names(self, family):
-        """The sets of label names of a family, bounds left out."""
+        """Returns the sets of label names of a family, without the bucket bounds."""
         names = set()
         for name, labels in self.samples:
             if name == family or re.sub("_(bucket|sum|count)$", "", name) == family:
@@ -138,7 +138,7 @@ def cluster():
 
 
 def exercise(member):
-    """Something of everything, so that families with labels have samples."""
+    """Sends requests of every kind, so that families with labels have samples."""
     with Client(member.client) as client:
         for n in range(20):
             client.call("Put", key=b"k%d" % n, value=b"v")
@@ -162,12 +162,12 @@ def test_dashboards_find_everything(cluster):
     page = Page(cluster.leader())
     missing = [name for name, kind in names(DASHBOARDS) if page.types.get(name) != kind]
     assert missing == []
-    # Each has a value; a family without samples is a gap in a graph.
+    # Each family must have a sample, or a graph would have a gap.
     empty = [name for name, _ in names(DASHBOARDS) if not page.label_names(name)]
     assert empty == []
 
 
-def test_the_whole_list(cluster):
+def test_all_specified_metrics_exist(cluster):
     page = Page(cluster.leader())
     wrong = {name: page.types.get(name) for name, kind in names(OTHERS)
              if page.types.get(name) != kind}
@@ -195,7 +195,7 @@ def test_promtool(cluster):
 
 
 def test_same_as_etcd(cluster):
-    """Names, types, help, labels and bounds of etcd 3.5.1, which has them all from the start."""
+    """Names, types, help texts, labels and bucket bounds are those of etcd 3.5.1."""
     if not v3_reference.HAVE35:
         pytest.skip(v3_reference.WHY35)
     reference = harness.Cluster(
@@ -226,7 +226,7 @@ def test_same_as_etcd(cluster):
 
 
 def test_counters_count_the_load(start):
-    """N of each kind of request change exactly their counters, by N."""
+    """N requests of one kind raise exactly the counters of that kind, by N."""
     member = start(flags=["--metrics", "extensive", "--quota-backend-bytes", "-1"])
     with Client(member.client) as client:
         before = Page(member)
@@ -246,8 +246,8 @@ def test_counters_count_the_load(start):
             assert client.call("LeaseRevoke", ID=lease).ok
         assert client.call("Put", key=b"").code == "INVALID_ARGUMENT"
         assert client.call("LeaseRevoke", ID=1).code == "NOT_FOUND"
-        with client.stream("LeaseKeepAlive", *[{"ID": leases[3]}] * 3) as renewals:
-            [renewals.next() for _ in range(3)]
+        with client.stream("LeaseKeepAlive", *[{"ID": leases[3]}] * 3) as keep_alives:
+            [keep_alives.next() for _ in range(3)]
         with client.stream("Watch", *[{"create_request": {"key": b"w"}}] * 4) as watch:
             [watch.next() for _ in range(4)]
             assert client.call("Put", key=b"w", value=b"1").ok
@@ -286,7 +286,7 @@ def test_counters_count_the_load(start):
     assert grpc("msg_received_total", "Watch", "Watch", "bidi_stream") == 4
     assert grpc("msg_sent_total", "Watch", "Watch", "bidi_stream") == 8
     assert grpc("msg_received_total", "LeaseKeepAlive", "Lease", "bidi_stream") == 3
-    # Of transactions each operation counts, as in etcd.
+    # Each operation of a transaction counts, as in etcd.
     assert grown("etcd_mvcc_put_total") == 9 + 4
     assert grown("etcd_mvcc_range_total") == 5 + 4
     assert grown("etcd_mvcc_delete_total") == 3 + 1, "with the key of a revoked lease"
@@ -368,8 +368,8 @@ def test_promotion_counts(start):
                 learner.close()
 
 
-def test_late_heartbeats_are_told():
-    """A leader that stood still has sent its heartbeats late."""
+def test_late_heartbeats_are_reported():
+    """A leader that was paused has sent its heartbeats late."""
     with harness.Cluster(3, flags=["--election-timeout", "5000"]) as cluster:
         leader = cluster.leader()
 

@@ -31,7 +31,7 @@ def test_event_loops(closing, setting, loops):
 
 
 def test_few_threads(closing):
-    """Stacks count as data, so this limit allows about 60 threads. Unlike that of processes, it applies to root."""
+    """Stacks count as data, so this limit allows about 60 threads. Unlike the process limit, it applies to root."""
     member = closing(harness.Member("infra0", environment={"GOMAXPROCS": "64"}))
     member.wrapper = ["prlimit", f"--stack={8 << 20}", f"--data={512 << 20}"]
     member.start().wait_ready()

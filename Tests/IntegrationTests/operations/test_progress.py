@@ -1,5 +1,5 @@
-"""What people see on a terminal while an operation takes long: a line after two seconds, which is removed at the
-end. Files are slow because strace delays the system calls, and members because they are stopped."""
+"""A long operation shows a progress line on a terminal after two seconds, and erases it at the end. To make operations
+slow, strace delays the system calls on files, and members are paused."""
 
 import contextlib
 import os
@@ -51,7 +51,7 @@ class Terminal:
         return True
 
     def lines(self):
-        """The texts that the line of progress had."""
+        """Returns all texts that the progress line has shown."""
         text = re.sub(r"\x1b\[\?7[lh]", "", self.shown.decode())
         return [part.split("\r\n")[0] for part in text.split(CLEAR)[1:]]
 
@@ -66,7 +66,7 @@ class Terminal:
         return self
 
     def finish(self, code=0):
-        """What remains on the terminal. The command continues without the delays of strace."""
+        """Lets the command finish without the delays of strace, and returns what remains on the terminal."""
         with open(f"/proc/{self.process.pid}/status") as status:
             tracer = int(re.search(r"TracerPid:\s*(\d+)", status.read())[1])
         if tracer and self.is_traced:
@@ -80,7 +80,7 @@ class Terminal:
 
 
 def slowly(milliseconds, calls="pread64,pwrite64"):
-    """What delays each access to a file."""
+    """Returns a command prefix that delays each access to a file."""
     return strace("-e", f"trace={calls}", "-e", f"inject={calls}:delay_enter={milliseconds * 1000}")
 
 
@@ -95,7 +95,7 @@ def stopped(member):
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory):
-    """Has 64 MB of keys, and writes all of them to its database."""
+    """A member with 64 MB of keys, all of which it writes to its database."""
     store = tmp_path_factory.mktemp("store")
     made = harness.single(flags=["--backup-url", store.as_uri(), "--backup-interval", "87600h"])
     made.backup_name = harness.eventually(lambda: next(store.glob("*.db"), None), 30, "a backup").name
@@ -108,7 +108,7 @@ def member(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def files(member, tmp_path_factory):
-    """The member's directory as after a crash, and a backup."""
+    """The member's data directory as after a crash, and a backup."""
     place = tmp_path_factory.mktemp("files")
     saved = harness.run([US, "snapshot", "save", f"{place}/backup.db", "--endpoints", member.client])
     assert saved.returncode == 0, saved
@@ -133,14 +133,14 @@ def test_files(files, member):
     def run(pattern, milliseconds, *words):
         api = {"ETCDCTL_API": "2"} if words[0] == "ctl" else {}
         return Terminal(*words, before=slowly(milliseconds), **api).wait_for(pattern).finish()
-    # It reads mapped memory, and releases it from time to time.
+    # `hashkv` reads mapped memory, and releases it from time to time.
     hashing = Terminal("hashkv", database, before=slowly(700, "madvise"))
     assert "B/s" not in hashing.wait_for(f"(reading|hashing) .*: ({AMOUNT}|{TIME})").finish()
     with ThreadPoolExecutor() as pool:
         shown = list(pool.map(lambda command: run(*command), commands))
     assert shown[0].endswith(f"{data} has no problems\r\n")
     assert not any("B/s" in text for text in shown), "no line of progress is left"
-    # These change the directory.
+    # These commands change the data directory.
     for pattern, milliseconds, *words in [
             (f"defragmenting .*: ({AMOUNT}|{TIME})", 60, "defrag", "--data-dir", data),
             (f"reading .*: {AMOUNT}", 50, "migrate", "--data-dir", data, "--target-version", "3.6"),
@@ -178,8 +178,9 @@ def test_requests(member):
         terminals = [(Terminal(*words), pattern) for pattern, *words in commands]
         for terminal, pattern in terminals:
             terminal.wait_for(pattern)
-        # Ends by itself: the member does not respond.
-        Terminal("diagnose", "--dial-timeout", "4s", "--endpoints", member.client).wait_for(f"examining the cluster: {TIME}").finish(1)
+        # `diagnose` times out, because the member does not respond.
+        Terminal("diagnose", "--dial-timeout", "4s", "--endpoints", member.client).wait_for(
+            f"examining the cluster: {TIME}").finish(1)
     for terminal, _ in terminals:
         assert not re.search(r": \d+s", terminal.finish())
 
@@ -189,7 +190,7 @@ def test_transfers(member, tmp_path):
     saved = Terminal(*at, "snapshot", "save", tmp_path / "saved.db", before=slowly(3))
     saved = saved.wait_for(f"saving the snapshot: {AMOUNT}").finish()
     assert saved.endswith("saved.db\r\nServer version 3.7.0\r\n") and "B/s" not in saved
-    # These two are not awaited.
+    # The test kills these two commands instead of waiting for them.
     load = Terminal(*at, "check", "perf").wait_for(r"testing: \d+ % of 9000 writes, \d+/s, \S+ left$")
     with stopped(member):
         mirror = Terminal(*at, "make-mirror", "--dest-prefix", "copy/", member.client).wait_for(f"copying: {TIME}")
@@ -199,7 +200,7 @@ def test_transfers(member, tmp_path):
 
 
 def test_lock(member):
-    """Names the owner's key."""
+    """The progress line names the key of the lock's holder."""
     at = ["ctl", "--endpoints", member.client]
     owner = Terminal(*at, "lock", "report")
     eventually(lambda: owner.read(0.1) and b"report/" in owner.shown, 20, "a lock")
@@ -211,12 +212,12 @@ def test_lock(member):
 
 
 def test_without_terminal(member):
-    """Scripts see the output alone."""
+    """Scripts get the output without a progress line."""
     command = ["ctl", "--endpoints", member.client, "--command-timeout", "60s", "get", "key01", "--keys-only"]
     with stopped(member):
         process = subprocess.Popen(
             [US, *command], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        # By the time that another one shows the line, this one would have shown it as well.
+        # When a later command on a terminal shows its progress, this command would have shown it as well.
         other = Terminal(*command).wait_for("waiting for")
     other.finish()
     assert process.communicate() == ("key01\n\n", "")
@@ -232,8 +233,8 @@ def test_join(start, closing):
     joining.finish()
 
 
-def test_member_without_majority(closing):
-    """The log has what the start waits for."""
+def test_member_without_quorum(closing):
+    """The log says what the startup waits for."""
     member = closing(harness.Member("infra0"))
     missing = f"http://127.0.0.1:{harness.free_port()}"
     member.initial_cluster += f",infra1={missing}"

@@ -1,5 +1,5 @@
-"""The v2 proxy and the TCP gateway: ours in front of the reference, the reference in front of ours,
-and their answers beside each other."""
+"""The v2 proxy and the TCP gateway. The tests run our proxy in front of etcd and etcd's proxy in front of our member,
+and compare the responses."""
 
 import json
 import os
@@ -15,18 +15,18 @@ import harness
 import rawhttp
 from harness import OURS, REFERENCE, Cluster, Member, eventually, free_port, is_go, run
 from notify_socket import NotifySocket
-from tls_certs import Authority
-from tls_member import SecureMember, authority_flags, curl
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags, curl
 from v3_reference import ETCDCTL34, ETCDCTL35
 from watching import Watch
 
 PROGRAMS = {"ours": OURS, "reference": REFERENCE}
-# Who stands in front of whom.
+# The combinations of proxy and member.
 PAIRS = [("ours", "reference"), ("reference", "ours"), ("ours", "ours")]
 # The default of etcd.
 ALL_ORIGINS = ["--cors", "*"]
-PERMISSIONS = ["Access-Control-Allow-Headers", "Access-Control-Allow-Methods",
-               "Access-Control-Allow-Origin"]
+CORS_HEADERS = ["Access-Control-Allow-Headers", "Access-Control-Allow-Methods",
+                "Access-Control-Allow-Origin"]
 
 
 class Proxy(Member):
@@ -68,7 +68,7 @@ def counters(member, prefix):
 
 
 def plain(answer, dropped=()):
-    """An answer without what differs from one to the next, and without how its end is told."""
+    """Returns a response without the headers that vary or that describe its framing."""
     left_out = {"date", "content-length", "transfer-encoding", "x-raft-index", "connection",
                 *(name.lower() for name in dropped)}
     fields = sorted((name, value) for name, value in answer.headers
@@ -88,8 +88,8 @@ def pair(request, start, closing, reference):
 both_ways = pytest.mark.parametrize(
     "pair", PAIRS, indirect=True, ids=[f"{front}-before-{behind}" for front, behind in PAIRS])
 
-def server_pair(authority):
-    return authority.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+def server_pair(ca):
+    return ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
 
 
 FORM = [("Content-Type", "application/x-www-form-urlencoded")]
@@ -121,14 +121,14 @@ REQUESTS = [
 
 
 @both_ways
-def test_answers_as_without_proxy(pair):
-    """Everything that a member says comes through: status, fields and body."""
+def test_same_responses_as_without_proxy(pair):
+    """The proxy passes on the status, the headers and the body of the member's response."""
     member, proxy = pair
     for method, target, fields, body in REQUESTS:
         direct = member.request(method, target, headers=fields, body=body)
         relayed = proxy.request(method, target, headers=fields, body=body)
         if is_go(proxy.binary):
-            # etcd's proxy adds its own permissions to those of the member.
+            # etcd's proxy adds its own CORS headers to those of the member.
             once = []
             for field in relayed.headers:
                 if field not in once:
@@ -142,8 +142,8 @@ def test_answers_as_without_proxy(pair):
             assert plain(relayed) == plain(direct), target
 
 
-def test_answers_as_from_etcds_proxy(start, closing, reference):
-    """What a proxy says itself, beside what etcd's says; in front of one member."""
+def test_same_responses_as_from_etcds_proxy(start, closing, reference):
+    """Compares the responses that our proxy and etcd's generate themselves, in front of the same member."""
     member = start(binary=REFERENCE)
     listing = f"{member.name}={member.peer}"
     theirs, ours = (closing(Proxy(PROGRAMS[name], listing, flags=ALL_ORIGINS)).start() for name in
@@ -154,11 +154,11 @@ def test_answers_as_from_etcds_proxy(start, closing, reference):
            ("DELETE", "/v2/config/local/proxy?x=1"), ("OPTIONS", "/v2/keys"),
            ("GET", "/v2/config/local/proxy/")]
     for method, target in own:
-        assert plain(ours.request(method, target), PERMISSIONS) == plain(
-            theirs.request(method, target), PERMISSIONS), (method, target)
-    # Browsers refuse an answer with two origins, which is what etcd's proxy gives.
+        assert plain(ours.request(method, target), CORS_HEADERS) == plain(
+            theirs.request(method, target), CORS_HEADERS), (method, target)
+    # Browsers reject a response with two origins, which etcd's proxy sends.
     answer = ours.request("GET", "/v2/keys/", headers=[("Origin", "http://web:80")])
-    for name in PERMISSIONS:
+    for name in CORS_HEADERS:
         assert len([key for key, _ in answer.headers if key == name]) == 1, answer
     member.kill()
     for _ in range(2):
@@ -191,7 +191,7 @@ def test_long_poll(pair):
     member, proxy = pair
     member.put("/w", "1")
     if is_go(proxy.binary):
-        # Its answer begins with the event.
+        # etcd's proxy sends no headers before the event.
         with rawhttp.Wire(proxy.address) as wire:
             wire.send(rawhttp.encode("GET", "/v2/keys/w?wait=true"))
             assert wire.silent(0.5)
@@ -206,7 +206,7 @@ def test_long_poll(pair):
 
 
 @pytest.mark.parametrize("behind", ["ours", "reference"])
-def test_stream_through_ours(behind, start, closing, reference):
+def test_stream_through_our_proxy(behind, start, closing, reference):
     """Events come one by one (etcd's own proxy holds them back until they fill a buffer), and the
     watch at the member ends with the client."""
     member = start(binary=PROGRAMS[behind])
@@ -231,8 +231,7 @@ def test_stream_through_ours(behind, start, closing, reference):
 @pytest.mark.parametrize("front", ["ours", "reference"])
 @pytest.mark.long_except("ours")
 def test_members_change(front, closing, reference):
-    """The proxy follows additions and removals, remembers them, and does without members that are
-    down."""
+    """The proxy follows membership changes, remembers them, and skips members that are down."""
     cluster = closing(Cluster(1, binaries=[REFERENCE]))
     cluster.start()
     first = cluster.members[0]
@@ -251,7 +250,7 @@ def test_members_change(front, closing, reference):
     def written():
         return proxy.put("/k", "1").status in (200, 201)
     eventually(written, 20, "a write without the first member")
-    # A new start knows the members although the flag names the dead one alone.
+    # After a restart, the proxy knows the members although the flag names only the dead one.
     proxy.terminate()
     proxy.start().wait_endpoints(3)
     eventually(written, 20, "a write after the restart")
@@ -270,8 +269,9 @@ def test_members_come_later(front, closing, reference):
 
 
 @pytest.mark.parametrize("front", ["ours", "reference"])
-def test_directories_decide(front, closing, reference):
-    """A member's directory makes a member, whatever --proxy says; one with both is refused."""
+def test_data_directory_decides_between_member_and_proxy(front, closing, reference):
+    """A member's data directory starts a member, whatever --proxy says. A directory with the data
+    of both a member and a proxy is rejected."""
     member = closing(Member("infra0", PROGRAMS[front])).start().wait_ready()
     member.put("/a", "1")
     member.terminate()
@@ -296,7 +296,7 @@ def test_broken_cluster_file(content, reason, closing):
     assert code == 1 and reason in proxy.log() and "proxy/cluster" in proxy.log()
 
 
-def test_stops_in_good_order(start, closing):
+def test_graceful_stop(start, closing):
     """A signal ends a proxy although a client waits."""
     member = start()
     proxy = closing(Proxy(OURS, f"{member.name}={member.peer}")).start().wait_endpoints()
@@ -307,15 +307,15 @@ def test_stops_in_good_order(start, closing):
 
 @pytest.mark.parametrize("front", ["ours", "reference"])
 def test_tls(front, closing, reference, tmp_path):
-    """TLS with certificates towards clients, members' clients and members."""
-    authority = Authority(tmp_path, "authority")
-    server = server_pair(authority)
-    client = authority.leaf("client")
+    """The proxy uses mTLS with its clients, and with the client and peer ports of the members."""
+    ca = CA(tmp_path, "authority")
+    server = server_pair(ca)
+    client = ca.leaf("client")
     member = closing(SecureMember(
-        "infra0", REFERENCE, client_flags=authority_flags(authority, server),
-        peer_flags=authority_flags(authority, server, peer=True))).start().wait_ready()
+        "infra0", REFERENCE, client_flags=tls_flags(ca, server),
+        peer_flags=tls_flags(ca, server, peer=True))).start().wait_ready()
     proxy = Proxy(PROGRAMS[front], f"{member.name}={member.peer}", flags=[
-        *authority_flags(authority, server), *authority_flags(authority, server, peer=True)])
+        *tls_flags(ca, server), *tls_flags(ca, server, peer=True)])
     secure = f"https://127.0.0.1:{free_port()}"
     plain_url = proxy.client
     proxy.client = f"{secure},{plain_url}"
@@ -323,27 +323,27 @@ def test_tls(front, closing, reference, tmp_path):
     proxy.client = plain_url
     proxy.wait_endpoints(1)
     assert proxy.endpoints() == [member.secure]
-    status, _, body = curl(f"{secure}/v2/keys/t", "-X", "PUT", "-d", "value=1", ca=authority.cert,
+    status, _, body = curl(f"{secure}/v2/keys/t", "-X", "PUT", "-d", "value=1", ca=ca.cert,
                            pair=client)
     assert status == 201 and json.loads(body)["node"]["value"] == "1"
     assert member.value("/t") == "1"
-    assert curl(f"{secure}/v2/keys/t", ca=authority.cert)[0] is None
+    assert curl(f"{secure}/v2/keys/t", ca=ca.cert)[0] is None
 
 
-def test_member_that_proves_nothing(closing, reference, tmp_path):
-    """A proxy does not talk to a server whose certificate is not signed by a known authority."""
-    authority, stranger = Authority(tmp_path, "authority"), Authority(tmp_path, "stranger")
+def test_member_with_an_untrusted_certificate(closing, reference, tmp_path):
+    """A proxy does not talk to a server whose certificate is not signed by a trusted CA."""
+    ca, other_ca = CA(tmp_path, "authority"), CA(tmp_path, "stranger")
     member = closing(SecureMember(
-        "infra0", REFERENCE, client_flags=authority_flags(
-            stranger, server_pair(stranger), auth=False))).start().wait_ready()
-    proxy = closing(Proxy(OURS, f"{member.name}={member.peer}", flags=authority_flags(
-        authority, server_pair(authority), auth=False))).start().wait_endpoints()
+        "infra0", REFERENCE, client_flags=tls_flags(
+            other_ca, server_pair(other_ca), auth=False))).start().wait_ready()
+    proxy = closing(Proxy(OURS, f"{member.name}={member.peer}", flags=tls_flags(
+        ca, server_pair(ca), auth=False))).start().wait_endpoints()
     assert proxy.put("/a", "1").status == 502
     assert "certificate" in proxy.log()
 
 
 def test_grpc_is_refused(start, closing):
-    """A v3 client is told what is wrong instead of waiting."""
+    """A v3 client gets an error that says what is wrong, and does not hang."""
     if is_go(OURS):
         pytest.skip("the reference does not answer")
     member = start()
@@ -395,7 +395,7 @@ class Gateway:
 
 @pytest.mark.parametrize("program", ["ours", "reference"])
 def test_gateway(program, start, reference, tmp_path):
-    """Both APIs through a gateway, with a watch, in front of the other program's member."""
+    """Both APIs and a watch work through a gateway in front of the other program's member."""
     member = start(binary=REFERENCE if program == "ours" else OURS)
     with Gateway(PROGRAMS[program], [member.client], directory=tmp_path) as gateway:
         assert gateway.ctl("put", "k", "v", tool=ETCDCTL34) == "OK\n"
@@ -437,7 +437,7 @@ def test_gateway_endpoint_dies(program, closing, reference, tmp_path):
 
 
 def test_gateway_half_close(tmp_path):
-    """The end of the client's input reaches the endpoint, whose answer still comes back."""
+    """The end of the client's input reaches the endpoint, whose response still comes back."""
     if is_go(OURS):
         pytest.skip("the reference closes both directions")
     with socket.socket() as server:
@@ -487,7 +487,7 @@ def test_gateway_service(tmp_path):
     ["--listen-addr=127.0.0.1:2379", "--endpoints=localhost:2379"],
     ["stray", "--endpoints=nohost.invalid:1"]], ids=" ".join)
 def test_gateway_refusals(words, reference):
-    """The exit codes of etcd, and its words."""
+    """The exit codes and the messages are those of etcd."""
     done = [run([program, "gateway", "start", *words]) for program in (REFERENCE, OURS)]
     assert [each.returncode for each in done] == [1, 1], done[1].stderr
     # On arm64, etcd 3.4 begins with a warning.
@@ -507,7 +507,7 @@ def test_unknown_subcommand_of_gateway():
 def test_gateway_help(words, reference):
     done = [run([program, "gateway", *words]) for program in (REFERENCE, OURS)]
     assert [each.returncode for each in done] == [0, 0]
-    # Only ours has an example.
+    # Only our help has an example.
     ours, examples = re.subn(r"\nExamples:\n(  .*\n)+", "", done[1].stdout)
     assert examples == ("start" in words)
     assert ours.replace("etcd-swift", "etcd") == done[0].stdout

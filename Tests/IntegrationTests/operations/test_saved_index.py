@@ -1,4 +1,4 @@
-"""A member with many keys saves their index, so that it need not read all records at its next start."""
+"""A member with many keys saves their index, so that it need not read all records at its next startup."""
 
 import os
 
@@ -23,7 +23,7 @@ def test_start_after_a_kill(start):
         for first in range(0, KEYS, PER_TXN):
             client.txn(success=[op_put(f"key/{n:06}", "v") for n in range(first, first + PER_TXN)])
         harness.eventually(lambda: "saved key index" in member.log(), 30, "a saved index")
-        # Later changes, of which a compaction removes some.
+        # A compaction deletes some of these later changes.
         client.delete("key/000100", range_end=b"key/000200")
         client.put("key/000300", "new")
         revision = done(client.call("Status")).header.revision
@@ -40,7 +40,7 @@ def test_start_after_a_kill(start):
             assert client.get("later").count == 1
         member.terminate()
     assert member.log().count("restored saved key index") == 2
-    # Without the file, the start reads the records.
+    # Without the file, the member reads the records at startup.
     files = os.path.join(member.data_dir, "member/index")
     for name in os.listdir(files):
         os.unlink(os.path.join(files, name))

@@ -1,5 +1,5 @@
-"""Settings with which a release of etcd starts start our program too, with a warning if they are
-doubtful. Each case names such a release; where its program is here, it is the control."""
+"""Our program starts with the settings that a release of etcd accepts, and warns about doubtful ones. Each case names
+such a release, and also runs against it if it is installed."""
 
 import pathlib
 
@@ -16,7 +16,7 @@ CASES = [
     ("3.5", ["--auto-compaction-mode=revision", "--auto-compaction-retention=1h"],
      "1h keeps 3600000000000 of them"),
     ("3.5", ["--auto-compaction-mode=revision", "--auto-compaction-retention=-1h"], "is negative"),
-    # No control: in etcd the period overflows, and a compaction during its start may crash it.
+    # This case does not run against etcd, where the period overflows and a compaction at startup may crash it.
     (None, ["--auto-compaction-retention=3000000"], "hours are too many"),
     ("3.5", ["--log-level=INFO"], ""),
     ("3.7", ["--log-level=warning"], ""),
@@ -39,7 +39,7 @@ CASES = [
 
 
 def programs(release):
-    """Ours, and that release of etcd if it is here."""
+    """Returns our program, and that release of etcd if it is installed."""
     return [*(each.etcd for each in releases.GO if each.name == release and each.available),
             harness.OURS]
 
@@ -73,7 +73,7 @@ def test_longest_duration(start, duration):
 
 
 @pytest.mark.parametrize("cluster", ["infra0", "infra0=127.0.0.1:2380", '"a=http://127.0.0.1:1"'])
-def test_initial_cluster_of_a_member_with_a_log(start, cluster):
+def test_initial_cluster_of_a_member_with_a_wal(start, cluster):
     for program in programs("3.5"):
         member = start(binary=program, flags=["--election-timeout=500"])
         member.kill()
@@ -93,7 +93,7 @@ def test_yaml_file(closing, tmp_path):
     assert "--advertise-client-urls is required" in member.log()
 
 
-def test_socket_without_authority(closing):
+def test_socket_url_without_a_host(closing):
     for program in programs("3.7"):
         member = closing(harness.Member("infra0", program))
         socket = pathlib.Path(member.directory, "etcd.sock")
@@ -102,7 +102,7 @@ def test_socket_without_authority(closing):
 
 
 def test_settings_from_a_pipe():
-    """It has no size, and must not be taken for an empty file."""
+    """A pipe has no size, and must not be taken for an empty file."""
     result = harness.run([harness.OURS, "config", "print", "--config-file", "/dev/stdin"],
                          data="name: from-a-pipe\n")
     assert "from-a-pipe" in result.stdout

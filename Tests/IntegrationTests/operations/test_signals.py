@@ -1,4 +1,4 @@
-"""The process among others: signals, systemd's notifications, watchdog and sockets, its log."""
+"""The member as a process: signals, its log, and systemd's notifications, watchdog and socket activation."""
 
 import json
 import re
@@ -20,7 +20,7 @@ only_ours = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd 3.4 does 
 
 
 def stopped_by(number):
-    """The exit code of a graceful stop: etcd dies of the signal, we end with 0."""
+    """Returns the exit code of a graceful stop: etcd dies of the signal, and our program exits with 0."""
     return -number if harness.TESTING_REFERENCE else 0
 
 
@@ -38,7 +38,7 @@ def test_graceful_stop(start, number):
 
 
 def test_stop_before_serving():
-    """A member that waits for its peers stops at once when told so."""
+    """A signal stops a member at once while it waits for its peers."""
     waiting = harness.Member("infra0")
     waiting.initial_cluster = f"infra0={waiting.peer},other=http://127.0.0.1:{harness.free_port()}"
     try:
@@ -55,18 +55,18 @@ def test_stop_before_serving():
 
 @only_ours
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT], ids=["TERM", "INT"])
-def test_stop_during_start(number):
-    """A start that waits for a silent discovery service ends by itself, not by the signal's default,
-    which process 1 of a container does not have."""
-    with socket.create_server(("127.0.0.1", 0)) as silent:
-        port = silent.getsockname()[1]
+def test_stop_during_startup(number):
+    """A member handles the signal while it waits for a discovery service that does not respond. It cannot rely on the
+    signal's default action, which process 1 of a container does not have."""
+    with socket.create_server(("127.0.0.1", 0)) as unresponsive:
+        port = unresponsive.getsockname()[1]
         waiting = Seeker("infra0", ["--discovery", f"http://127.0.0.1:{port}/v2/keys/token"])
         try:
             waiting.start()
-            silent.settimeout(harness.READY_SECONDS)
-            connection, _ = silent.accept()
+            unresponsive.settimeout(harness.READY_SECONDS)
+            connection, _ = unresponsive.accept()
             with connection:
-                # Its default would end the process, and systemd would not restart it.
+                # The default action of SIGHUP would end the process, and systemd would not restart it.
                 waiting.signal(signal.SIGHUP)
                 waiting.signal(number)
                 assert waiting.wait_exit(15) == 0
@@ -77,23 +77,23 @@ def test_stop_during_start(number):
 
 @only_ours
 def test_second_signal(start):
-    """An impatient second signal ends a stop that waits for clients."""
+    """A second signal cuts short a graceful stop that waits for clients."""
     member = start()
     with rawhttp.Wire(member.address) as slow:
         slow.send(b"PUT /v2/keys/slow HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n"
                   b"Content-Type: application/x-www-form-urlencoded\r\n"
                   b"Expect: 100-continue\r\n\r\n")
-        # The member has it.
+        # This response shows that the member has received the request.
         assert slow.head().status == 100
         member.signal(signal.SIGTERM)
-        harness.eventually(lambda: "closing etcd server" in member.log(), 20, "the stop's begin")
+        harness.eventually(lambda: "closing etcd server" in member.log(), 20, "the beginning of the stop")
         assert member.alive()
         member.signal(signal.SIGTERM)
         assert member.wait_exit() == 1
 
 
 @pytest.mark.smoke
-def test_leadership_is_handed_over():
+def test_leadership_is_transferred():
     """After SIGTERM, the leader ends only when it has a successor, so that no election timeout passes."""
     # A busy machine must cause no further election.
     with harness.Cluster(3, flags=["--election-timeout", "5000"]) as cluster:
@@ -113,7 +113,7 @@ def test_ready_means_serving(tmp_path):
             first, *others = cluster.members
             first.environment = {"NOTIFY_SOCKET": systemd.path}
             first.start()
-            assert not systemd.collect(2, "READY=1"), "ready without a majority"
+            assert not systemd.collect(2, "READY=1"), "ready without a quorum"
             for member in others:
                 member.start()
             assert systemd.collect(harness.READY_SECONDS, "READY=1")
@@ -140,7 +140,7 @@ def test_status_and_stopping(tmp_path):
 
 @only_ours
 def test_watchdog(tmp_path):
-    """Pings again and again while serving and not while stopped by a debugger."""
+    """The member pings the watchdog while it serves, but not while it is paused, as by a debugger."""
     with NotifySocket(tmp_path) as systemd:
         member = harness.single(
             environment={"NOTIFY_SOCKET": systemd.path, "WATCHDOG_USEC": "1000000"})
@@ -161,7 +161,7 @@ def test_watchdog(tmp_path):
 
 @only_ours
 def test_socket_activation():
-    """The client port comes from systemd: connections that arrive before the start are served."""
+    """systemd opens the client port, and connections that arrive before the startup are served."""
     member = harness.Member("infra0")
     host, port = member.address
     helper = str(harness.ROOT / "Tests/IntegrationTests/support/activate.py")
@@ -177,7 +177,7 @@ def test_socket_activation():
 
 @pytest.mark.smoke
 def test_log_is_json(start):
-    """One object per line, keys in zap's order; readable by what reads etcd's."""
+    """Each line is one object with its keys in zap's order, so that parsers of etcd's log can read it."""
     flags = ["--logger=zap"] if harness.TESTING_REFERENCE else []
     member = start(flags=flags)
     member.put("/k", "1")
@@ -195,7 +195,7 @@ def test_log_is_json(start):
         assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3,6}(Z|[+-]\d{4})", entry["ts"])
         messages.append(entry["msg"])
     if not harness.TESTING_REFERENCE:
-        # What monitoring looks for since 3.5.
+        # Monitoring tools look for this since etcd 3.5.
         assert any("ready to serve client requests" in message for message in messages)
     assert any("published" in message for message in messages)
 
@@ -210,12 +210,12 @@ def test_log_level_and_file(start, tmp_path):
 
 
 def first_read(member, path):
-    """The value of the first quorum read that succeeds. One may be lost with a change of the term."""
+    """Returns the value of the first quorum read that succeeds. One may be lost with a change of the term."""
     return harness.eventually(lambda: member.value(path, "?quorum=true"), 30, "a quorum read")
 
 
-def test_paused_follower_is_not_missed():
-    """SIGSTOP of one member (a hanging machine): the others serve; it catches up afterwards."""
+def test_cluster_serves_while_a_follower_is_paused():
+    """SIGSTOP imitates a hanging machine. The other members serve, and the follower catches up afterwards."""
     with harness.Cluster(3) as cluster:
         paused = cluster.followers()[0]
         paused.pause()
@@ -229,8 +229,8 @@ def test_paused_follower_is_not_missed():
 
 
 def test_paused_leader_is_replaced():
-    """SIGSTOP of the leader: another is elected, and the old one does not serve stale quorum reads
-    when it wakes up."""
+    """After SIGSTOP of the leader, another member is elected. The old leader serves no stale quorum
+    read when it resumes."""
     with harness.Cluster(3) as cluster:
         cluster.write_anywhere("/stale", "old")
         leader = cluster.leader()
@@ -246,7 +246,7 @@ def test_paused_leader_is_replaced():
         assert first_read(leader, "/stale") == "new"
 
 
-def test_waits_end_with_the_member(start):
+def test_watches_end_with_the_member(start):
     member = start()
     watches = [Watch(member, f"/w{n}") for n in range(20)]
     assert member.terminate(20) == stopped_by(signal.SIGTERM)
@@ -255,8 +255,8 @@ def test_waits_end_with_the_member(start):
 
 
 def crash(directory, words, secret, is_up):
-    """Starts a program that may dump core, aborts it once it is up: whether there is an image, and
-    whether the secret is in it."""
+    """Starts a program that may dump core, and aborts it once it is up. Returns whether there is a core dump, and
+    whether the dump contains the secret."""
     def allow():
         _, most = resource.getrlimit(resource.RLIMIT_CORE)
         resource.setrlimit(resource.RLIMIT_CORE, (most, most))
@@ -268,7 +268,7 @@ def crash(directory, words, secret, is_up):
         is_up()
     finally:
         def has_ended():
-            # The first one may only make Swift show where the program was.
+            # The first signal may only make Swift print a backtrace.
             child.send_signal(signal.SIGABRT)
             return child.poll()
         assert harness.eventually(has_ended, 30, "the end", pause=0.5) == -signal.SIGABRT

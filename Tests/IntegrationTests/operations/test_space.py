@@ -31,7 +31,7 @@ def test_alarm_ends_by_itself(start):
 
 
 def test_file_shrinks(start):
-    """While the member serves."""
+    """The file shrinks while the member serves."""
     member = start()
     database = os.path.join(member.data_dir, "member/snap/db")
     with Client(member.client) as client:

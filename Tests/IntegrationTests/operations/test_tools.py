@@ -1,5 +1,5 @@
-"""The tools for data at rest, beside the real etcdutl 3.5: the same hashes and errors; directories
-restored by ours under every server; damage named; a lost quorum recovered."""
+"""The offline tools, compared with etcdutl 3.5. They print the same hashes and errors, every server starts on a data
+directory that they restore, they report corruption, and they recover from a lost quorum."""
 
 import fcntl
 import hashlib
@@ -30,14 +30,14 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def etcdutl(tmp_path_factory):
-    """Ours under the name of etcd's tool."""
+    """Our program under the name of etcd's tool."""
     link = tmp_path_factory.mktemp("bin") / "etcdutl"
     link.symlink_to(US)
     return str(link)
 
 
 def outcome(*words, cwd=None):
-    """Code, output and messages; log lines are each program's own business."""
+    """Returns the exit code, the output and the errors. Log messages may differ, and are left out."""
     result = harness.run([str(word) for word in words])
     logs = re.compile(r"info\t|\d{4}-\d\d-\d\dT\S+\tinfo\t")
     errors = [line for line in result.stderr.splitlines() if not logs.match(line)]
@@ -51,14 +51,14 @@ def on(member, action):
 
 @pytest.fixture(scope="module")
 def source():
-    """A member of etcd 3.5 with data of every kind, its picture, and a snapshot of it."""
+    """A member of etcd 3.5 with data of every kind, a record of that data, and a snapshot file."""
     member = harness.single(ETCD35)
     try:
         on(member, v3_content.fill)
         member.image = os.path.join(member.directory, "image.db")
         harness.run([ETCDCTL35, "--endpoints", member.client, "snapshot", "save", member.image],
                     environment={"ETCDCTL_API": "3"}, check=True)
-        member.picture = on(member, v3_content.picture)
+        member.visible_state = on(member, v3_content.visible_state)
         yield member
     finally:
         member.close()
@@ -66,8 +66,8 @@ def source():
 
 @pytest.mark.parametrize("binary", [ETCD35, US], ids=["3.5", "ours"])
 def test_status(binary, etcdutl, tmp_path, start):
-    """Hash, revision and size of a file of either server, with the digest behind the database or
-    without. 3.5 counts records instead of keys."""
+    """Both tools print the same hash, revision and size for a snapshot of either server, with or without its trailing
+    digest. etcdutl 3.5 counts records instead of keys."""
     member = start(binary=binary)
     on(member, v3_content.fill)
     image, plain = tmp_path / "image.db", tmp_path / "plain.db"
@@ -82,7 +82,7 @@ def test_status(binary, etcdutl, tmp_path, start):
 
 
 def test_as_subcommands(source, etcdutl):
-    """The program's own name serves as well."""
+    """The tools also work as subcommands of our program."""
     words = ["snapshot", "status", source.image]
     assert outcome(US, *words) == outcome(etcdutl, *words)
     assert "snapshot restore <filename> --data-dir" in outcome(US, "snapshot", "restore", "-h")[1]
@@ -98,22 +98,22 @@ def restore(program, image, member, *more):
 
 @pytest.mark.parametrize("target", [ETCD34, ETCD35, US], ids=["3.4", "3.5", "ours"])
 def test_restore(target, source, etcdutl, closing):
-    """A directory that ours restores serves the same keys, history and leases everywhere."""
+    """Every server has the same keys, history and leases on a data directory that our tool has restored."""
     member = closing(harness.Member("restored", target))
     assert restore(etcdutl, source.image, member) == (0, "", "")
     assert outcome(US, "check", "--data-dir", member.data_dir)[0] == 0
     member.start().wait_ready()
-    assert on(member, v3_content.picture) == source.picture
-    assert_recovered([member], v3_content.values(source.picture))
+    assert on(member, v3_content.visible_state) == source.visible_state
+    assert_recovered([member], v3_content.values(source.visible_state))
     on(member, lambda client: client.put("after", "1"))
     # etcd 3.5.1 can lose a write when it is killed, also in a directory that its own tool restored.
     member.terminate() if target == ETCD35 else member.kill()
-    assert_recovered([member.start()], v3_content.values(source.picture) | {"after": "1"})
+    assert_recovered([member.start()], v3_content.values(source.visible_state) | {"after": "1"})
 
 
-def test_restore_equals(source, etcdutl, closing):
-    """Both tools make the same log of one snapshot, byte for byte, and the same keys. Ours also stores
-    the v2 keys."""
+def test_restore_equals_that_of_etcdutl(source, etcdutl, closing):
+    """Both tools make the same WAL from one snapshot, byte for byte, and the same keys. Our tool
+    also stores the v2 keys."""
     ours, theirs = (closing(harness.Member(source.name, peer=source.peer)) for _ in range(2))
     assert restore(etcdutl, source.image, ours)[0] == 0
     assert restore(ETCDUTL35, source.image, theirs)[0] == 0
@@ -131,8 +131,8 @@ def test_restore_equals(source, etcdutl, closing):
     assert first == second and first[0] == 0
 
 
-def test_restore_three(source, etcdutl, closing):
-    """Three members of two programs, each restored from the one snapshot, form a cluster."""
+def test_restore_three_members(source, etcdutl, closing):
+    """Three members of etcd and etcd-swift, each restored from the same snapshot, start as one cluster."""
     members = [closing(harness.Member(f"m{number}", binary))
                for number, binary in enumerate([US, ETCD35, US])]
     together = ",".join(f"{member.name}={member.peer}" for member in members)
@@ -146,14 +146,14 @@ def test_restore_three(source, etcdutl, closing):
     on(members[0], lambda client: client.put("after", "1"))
     for member in members:
         assert on(member, lambda client: client.value("after")) == b"1"
-    pictures = [on(member, v3_content.picture) for member in members]
-    assert pictures[0] == pictures[1] == pictures[2]
-    assert pictures[0]["revision"] == source.picture["revision"] + 1
-    assert_recovered(members, v3_content.values(source.picture) | {"after": "1"})
+    states = [on(member, v3_content.visible_state) for member in members]
+    assert states[0] == states[1] == states[2]
+    assert states[0]["revision"] == source.visible_state["revision"] + 1
+    assert_recovered(members, v3_content.values(source.visible_state) | {"after": "1"})
 
 
 def test_bump_revision(source, etcdutl, closing):
-    """A raised revision: no client reads below it, and both servers have one hash of what is left."""
+    """No client can read below the raised revision, and both servers compute the same hash."""
     hashes = []
     for target in (ETCD35, US):
         member = closing(harness.Member("restored", target))
@@ -161,13 +161,13 @@ def test_bump_revision(source, etcdutl, closing):
                        "--mark-compacted") == (0, "", "")
         member.start().wait_ready()
         with Client(member.client) as client:
-            raised = source.picture["revision"] + 1_000_000_000
+            raised = source.visible_state["revision"] + 1_000_000_000
             assert client.get("empty").header.revision == raised
             assert client.call("Range", key="empty", revision=raised - 1).code == "OUT_OF_RANGE"
-            with client.watch("k/1", start_revision=source.picture["revision"]) as stream:
+            with client.watch("k/1", start_revision=source.visible_state["revision"]) as stream:
                 answer = stream.next()
                 assert answer.canceled and answer.compact_revision == raised
-            assert client.get(b"\0", range_end=b"\0").count == source.picture["count"]
+            assert client.get(b"\0", range_end=b"\0").count == source.visible_state["count"]
             client.put("after", "1")
             answer = harness.eventually(
                 lambda c=client: done(c.call("HashKV", revision=raised + 1)), 20, "a hash")
@@ -175,12 +175,12 @@ def test_bump_revision(source, etcdutl, closing):
         member.kill()
         member.start().wait_ready()
         assert on(member, lambda c: c.get("after").header.revision) == raised + 1
-        assert_recovered([member], v3_content.values(source.picture) | {"after": "1"})
+        assert_recovered([member], v3_content.values(source.visible_state) | {"after": "1"})
     assert hashes[0] == hashes[1]
 
 
 def test_restore_refusals(source, etcdutl, tmp_path):
-    """What cannot be restored is refused in the same words, and what is there is left alone."""
+    """Both tools reject an impossible restore with the same message, and leave existing files unchanged."""
     image = open(source.image, "rb").read()
     files = {"plain": image[:-32], "digest": image[:-1] + bytes([image[-1] ^ 1]),
              "content": bytes([image[0]]) + bytes([image[1] ^ 1]) + image[2:]}
@@ -210,7 +210,7 @@ def test_restore_refusals(source, etcdutl, tmp_path):
             shutil.rmtree(target, ignore_errors=True)
             code, out, errors = outcome(
                 program, "snapshot", "restore", "--data-dir", target, *words)
-            # The usage lists flags of later releases in one of them.
+            # Only the first line is compared, because our usage lists flags of later releases.
             answers.append((code, errors.splitlines()[0]))
             if program == etcdutl:
                 assert code != 0 and not target.exists(), words
@@ -224,7 +224,7 @@ def test_restore_refusals(source, etcdutl, tmp_path):
 @pytest.mark.parametrize("binary", [ETCD35, US], ids=["3.5", "ours"])
 @pytest.mark.long_except("ours")
 def test_hashkv_and_defrag(binary, etcdutl, start):
-    """The hash of the file is that of the member; defragmentation gives space back and keeps it."""
+    """The file has the hash that the member reported. Defragmentation shrinks the file, and keeps the hash."""
     member = start(binary=binary)
     with Client(member.client) as client:
         v3_content.fill(client)
@@ -258,7 +258,7 @@ def segments(member):
 @pytest.mark.parametrize("binary", [ETCD34, ETCD35, US], ids=["3.4", "3.5", "ours"])
 @pytest.mark.long_except("ours")
 def test_check(binary, start):
-    """Sound directories of every server are sound and stay as they are; damage is named."""
+    """`check` accepts the intact data directories of every server without changing them, and reports corruption."""
     member = start(binary=binary, flags=["--snapshot-count", "50"])
     with Client(member.client) as client:
         v3_content.fill(client)
@@ -294,7 +294,7 @@ def test_check(binary, start):
     found = json.loads(outcome(US, "check", "--data-dir", member.data_dir, "-w", "json")[1])
     assert found["findings"][0]["file"] == segment
     assert found["findings"][0]["offset"] == int(place.group(1))
-    # What the check names is what a start stumbles over.
+    # The startup fails at the byte that `check` has reported.
     member.binary = US
     member.start()
     assert member.wait_exit() == 1
@@ -304,13 +304,13 @@ def test_check(binary, start):
 @pytest.mark.parametrize("binary", [US, ETCD35], ids=["ours", "3.5"])
 @pytest.mark.long_except("ours")
 def test_lost_quorum(binary, etcdutl):
-    """Two of three are gone for ever: one command, and the third serves everything it had; new
-    members join it."""
+    """Two of three members are lost for good. After one command, the survivor serves all its data,
+    and new members can join it."""
     with harness.Cluster(3, [binary] * 3) as cluster:
         on(cluster.members[0], v3_content.fill)
-        before = on(cluster.members[0], v3_content.picture)
+        before = on(cluster.members[0], v3_content.visible_state)
         survivor, *lost = cluster.members
-        harness.eventually(lambda: on(survivor, v3_content.picture) == before, 20, "the data")
+        harness.eventually(lambda: on(survivor, v3_content.visible_state) == before, 20, "the data")
         code, _, errors = outcome(US, "recover", "--data-dir", survivor.data_dir)
         assert code == 1 and "in use by another process" in errors
         for member in lost:
@@ -322,9 +322,9 @@ def test_lost_quorum(binary, etcdutl):
         assert "is the only member of its cluster" in text
         for member in lost:
             shutil.rmtree(member.data_dir)
-        # The settings are those it had before.
+        # The survivor starts with its previous settings.
         survivor.start().wait_ready()
-        assert on(survivor, v3_content.picture) == before
+        assert on(survivor, v3_content.visible_state) == before
         assert_recovered([survivor], v3_content.values(before))
         on(survivor, lambda client: client.put("alone", "1"))
         added = cluster.add("new", binary, through=survivor)
@@ -334,7 +334,7 @@ def test_lost_quorum(binary, etcdutl):
 
 
 def test_recovered_elsewhere(closing):
-    """The member that stays may move to another address at once."""
+    """The surviving member can move to another address during the recovery."""
     with harness.Cluster(3, [US] * 3) as cluster:
         on(cluster.members[0], lambda client: client.put("key", "value"))
         survivor = cluster.members[0]
@@ -359,16 +359,16 @@ def save(member, path, *flags, endpoint=None, environment=None):
 @pytest.mark.parametrize("binary", [ETCD34, ETCD35, US], ids=["3.4", "3.5", "ours"])
 @pytest.mark.long_except("ours")
 def test_save(binary, start, tmp_path, etcdutl):
-    """What ours saves of every server is what etcdctl saves, and restores."""
+    """Our tool saves the same snapshot of every server as etcdctl does, and that snapshot can be restored."""
     member = start(binary=binary)
     on(member, v3_content.fill)
-    picture = on(member, v3_content.picture)
+    visible_state = on(member, v3_content.visible_state)
     image, theirs = tmp_path / "ours.db", tmp_path / "theirs.db"
     assert save(member, image)[:2] == (0, f"Snapshot saved at {image}\n")
     harness.run([ETCDCTL35, "--endpoints", member.client, "snapshot", "save", str(theirs)],
                 environment={"ETCDCTL_API": "3"}, check=True)
     assert sorted(os.listdir(tmp_path)) == ["ours.db", "theirs.db"]
-    # Hash, revision and keys; the first backup can free pages of the next one.
+    # Compares only hash, revision and keys, because the first backup can free pages before the second one.
     assert (outcome(ETCDUTL35, "snapshot", "status", image)[1].split(",")[:3]
             == outcome(ETCDUTL35, "snapshot", "status", theirs)[1].split(",")[:3])
     assert image.stat().st_mode & 0o777 == 0o600
@@ -376,14 +376,14 @@ def test_save(binary, start, tmp_path, etcdutl):
     try:
         assert restore(ETCDUTL35, image, restored)[0] == 0
         restored.start().wait_ready()
-        assert on(restored, v3_content.picture) == picture
-        assert_recovered([restored], v3_content.values(picture))
+        assert on(restored, v3_content.visible_state) == visible_state
+        assert_recovered([restored], v3_content.values(visible_state))
     finally:
         restored.close()
 
 
-def test_save_with_login(start, tmp_path):
-    """Users and passwords by flag or variable; a refusal says why and leaves no file."""
+def test_save_with_credentials(start, tmp_path):
+    """Credentials come from flags or variables. A rejected attempt says why, and leaves no file."""
     member = start()
     with Client(member.client) as client:
         for user in ("root", "other"):
@@ -406,12 +406,12 @@ def test_save_with_login(start, tmp_path):
 
 
 def test_save_over_tls(closing, tmp_path):
-    """Certificates as etcdctl takes them."""
-    ca, stranger = tls_certs.Authority(tmp_path, "ca"), tls_certs.Authority(tmp_path, "stranger")
+    """The tool takes the same certificate flags as etcdctl."""
+    ca, other_ca = tls_certs.CA(tmp_path, "ca"), tls_certs.CA(tmp_path, "stranger")
     server = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-    pair, wrong = ca.leaf("client", cn="client"), stranger.leaf("wrong", cn="client")
+    pair, wrong = ca.leaf("client", cn="client"), other_ca.leaf("wrong", cn="client")
     member = closing(tls_member.SecureMember(
-        "secure", client_flags=tls_member.authority_flags(ca, server)))
+        "secure", client_flags=tls_member.tls_flags(ca, server)))
     member.start().wait_ready()
     image = tmp_path / "image.db"
     bare = member.secure.removeprefix("https://")
@@ -443,7 +443,7 @@ def test_own_commands_reject_stray_arguments(tmp_path):
 
 
 def test_save_refusals(tmp_path):
-    """No endpoint, too many endpoints, and no place for the output."""
+    """The tool fails without an endpoint, with too many endpoints, and if it cannot create the file."""
     image = tmp_path / "image.db"
     port = harness.free_port()
     code, _, errors = save(None, image, endpoint=f"127.0.0.1:{port}")
@@ -460,13 +460,13 @@ def test_save_refusals(tmp_path):
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files to others")
 def test_ownership(source, etcdutl, closing, tmp_path):
-    """What root makes in the directory of another user's service, that user can open."""
-    stranger = 12345
+    """Files that root creates in another user's data directory belong to that user."""
+    service_user = 12345
     member = closing(harness.Member("restored"))
     data = os.path.join(member.directory, "data")
     log = tmp_path / "log"
     os.mkdir(data)
-    os.chown(data, stranger, stranger)
+    os.chown(data, service_user, service_user)
     flags = ["--data-dir", data, "--wal-dir", log]
 
     def owners():
@@ -475,15 +475,15 @@ def test_ownership(source, etcdutl, closing, tmp_path):
                 for name in (*folders, *names)}
     member.data_dir = data
     assert restore(etcdutl, source.image, member, "--wal-dir", log)[0] == 0
-    assert owners() == {stranger} and os.stat(log).st_uid == stranger
+    assert owners() == {service_user} and os.stat(log).st_uid == service_user
     assert outcome(etcdutl, "defrag", "--data-dir", data)[0] == 0
-    assert owners() == {stranger}
+    assert owners() == {service_user}
     assert outcome(US, "recover", *flags)[0] == 0
-    assert owners() == {stranger}
+    assert owners() == {service_user}
 
 
-def test_readers_share(source, etcdutl, tmp_path):
-    """Any number of tools may look at one file; a member that writes keeps them out."""
+def test_readers_share_the_file_lock(source, etcdutl, tmp_path):
+    """Any number of tools may read one file at once. A running member locks them out."""
     image = tmp_path / "image.db"
     shutil.copy(source.image, image)
     image.chmod(0o400)

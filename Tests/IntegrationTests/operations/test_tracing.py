@@ -70,7 +70,7 @@ NAMES = [*CALLS, *STREAMS, "range stream", "snapshot", "gateway", "not sampled",
 
 
 def context(name, flags="01"):
-    """A value of `traceparent` with the number of the name as the trace."""
+    """Returns a value of `traceparent` with the number of the name as the trace."""
     return f"00-{NAMES.index(name) + 1:032x}-{CALLER}-{flags}"
 
 
@@ -98,7 +98,7 @@ def play(member):
 
 
 def described(member, collector):
-    """The spans of each trace, in the order of their beginnings."""
+    """Returns the spans of each trace, in the order of their beginnings."""
     names = {span.span_id: span.name for span in collector.spans}
     found = {}
     for span in sorted(collector.spans, key=lambda span: (span.start, -span.kind)):
@@ -117,7 +117,7 @@ def described(member, collector):
 
 
 def record(binary=None):
-    """The spans of a member by the names of the calls, after the resource that they belong to."""
+    """Returns the spans of a member by the names of the calls, after the resource that they belong to."""
     collector = Collector()
     member = harness.single(binary, [*FLAGS, collector.address])
     try:
@@ -151,7 +151,7 @@ def test_spans_wait_for_the_collector(closing):
             for span in collector.spans), 60, "the span of the put")
     [call] = [span for span in collector.spans if span.name == "etcdserverpb.KV/Put"]
     assert not call.parent_span_id
-    # The first error alone is logged, and its end.
+    # The member logs only the first error, and the recovery.
     assert member.log().count("cannot send traces") == 1
     harness.eventually(lambda: "sending traces again" in member.log(), 30, "the end of the error")
     sent = member.request("GET", "/metrics").body.decode()

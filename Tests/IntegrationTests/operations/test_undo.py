@@ -84,7 +84,7 @@ def test_history(either):
 
 
 def test_history_with_a_deletion_at_the_compaction(start):
-    """Not against Debian's etcd 3.4.23, whose compaction drops that deletion."""
+    """This does not run against Debian's etcd 3.4.23, whose compaction drops that deletion."""
     member = start()
     with Client(member.client) as client:
         assert "no versions" in ctl(member, "history", "k").stderr
@@ -96,7 +96,7 @@ def test_history_with_a_deletion_at_the_compaction(start):
 
 
 def test_times_survive_a_restart_but_no_restore(start, tmp_path):
-    """Not even if the file of the times is put into the restored directory."""
+    """The times are gone even if their file is copied into the restored data directory."""
     member = start()
     with Client(member.client) as client:
         _, time = timed_put(member, client, "k", "v")
@@ -139,7 +139,7 @@ def test_follower_has_no_times_while_it_is_paused():
 
 
 def test_follower_has_no_times_while_it_cannot_prove_that_it_keeps_up():
-    """By its long election timeout, it keeps its leader, and it has applied all that it knows."""
+    """The follower keeps its leader because of a long election timeout, and has applied all entries that it knows."""
     with harness.Cluster() as cluster:
         follower = cluster.followers()[0]
         follower.terminate()
@@ -166,7 +166,7 @@ def test_abbreviations_are_unchanged(start, tmp_path):
     assert ctl(member, "h").stdout == ctl(member, "help").stdout
     assert "unknown command" in harness.run(command(member, "hist", "k")).stderr
     (tmp_path / "etcdutl").symlink_to(harness.OURS)
-    # As in etcd 3.7, which has no `snapshot save` here, this is `status`.
+    # `s` means `status`, as in etcdutl 3.7, which has no `snapshot save`.
     status = harness.run([str(tmp_path / "etcdutl"), "snapshot", "s", "missing.db"])
     assert (status.returncode, status.stderr) == (1, "Error: stat missing.db: no such file or directory\n")
 
@@ -176,7 +176,7 @@ def undo(member, prefix, *flags, **more):
 
 
 def state(client, prefix):
-    """In pages, because the client limits the size of a response."""
+    """Reads the keys in pages, because the client limits the size of a response."""
     found, start = {}, prefix
     while True:
         page = client.get(start, range_end=prefix_end(prefix), limit=10_000)
@@ -220,7 +220,7 @@ def test_undo(either):
             assert "future" not in refused or "--from-backup" not in refused
         assert client.get("/q").header.revision == last + 1
 
-        # A resumed reversal leaves the other keys alone, also after a compaction.
+        # A resumed undo of revisions leaves the other keys alone, also after a compaction.
         first = client.put("/r/mistake").header.revision
         client.put("/r/edited", "mistake")
         client.put("/r/edited", "later")
@@ -232,7 +232,7 @@ def test_undo(either):
         assert undo(either, "/r/", *revisions, "--resume", path, code=1).stdout.count("!") == 1
         assert state(client, "/r/") == {"/r/edited": "later", "/r/other": "stays"}
 
-        # A key that was permanent becomes so again, whatever its value.
+        # A key that had no lease loses its lease again, whatever its value.
         old = client.put("/p/deleted", "old").header.revision
         client.put("/p/same", "old", lease=lease)
         client.put("/p/changed", "other", lease=lease)
@@ -275,7 +275,7 @@ def fill(client, prefix, count, value):
 @pytest.mark.long_except("ours")
 @pytest.mark.parametrize("program", ["ours", "etcd"])
 def test_undo_that_does_not_fit(request, start, program, saved, tmp_path, monkeypatch):
-    """It writes nothing, and the steps that it names restore all keys."""
+    """The undo writes nothing, and the steps that it suggests restore all keys."""
     binary = request.getfixturevalue("reference") if program == "etcd" else None
     member = start(binary=binary, flags=["--quota-backend-bytes", str(8 << 20)])
     monkeypatch.chdir(tmp_path)
@@ -320,7 +320,7 @@ def test_values_of_mixed_sizes(start, tool):
 
 
 @pytest.mark.long
-def test_space_that_others_take_meanwhile(start, closing):
+def test_space_that_other_clients_take_meanwhile(start, closing):
     member = start(flags=["--quota-backend-bytes", str(8 << 20)])
     keys = json.dumps({"keys": [{"key": f"/k{number}", "value": "x" * 10_000} for number in range(600)]})
     with Client(member.client) as client:
@@ -330,7 +330,7 @@ def test_space_that_others_take_meanwhile(start, closing):
 
 
 def test_undo_of_keys_that_fill_the_quota(start, tmp_path, monkeypatch):
-    """Their deletion must come first. The saved file is of no use for a cluster that is formed again."""
+    """The undo must delete these keys first. Its saved file is rejected after the cluster is bootstrapped again."""
     member = start(flags=["--quota-backend-bytes", str(4 << 20)])
     monkeypatch.chdir(tmp_path)
     with Client(member.client) as client:
@@ -426,7 +426,7 @@ def test_history_of_a_prefix(either):
         undo(either, "/app/", "--revision", created, "-y")
         assert state(client, "/app/") == dict.fromkeys(routes, "route") | {"/app/db/password": "new"}
 
-        # The end of a lease is no mistake, even if the listed period does not show the lease.
+        # The end of a lease is not reported as a mistake, even if the listed period does not show the lease.
         lease = client.grant(600).ID
         leased = client.put("/services/a", lease=lease).header.revision
         done(client.call("LeaseRevoke", ID=lease))
@@ -482,8 +482,8 @@ def test_export_and_import(start, tmp_path):
         assert {each.key: each.value for each in client.prefix("/p/").kvs} == values | {b"/p/new": b"stays"}
 
 
-def test_backup_of_another_history(start, reference, tmp_path):
-    """All three clusters have the same ids."""
+def test_backup_of_another_lineage(start, reference, tmp_path):
+    """All three clusters have the same IDs."""
     first, backup = start(), tmp_path / "saved.db"
     with Client(first.client) as client:
         client.put("/p/k", "first")
@@ -522,7 +522,7 @@ def test_values_near_the_request_limit(start):
         assert state(client, "/") == {fits: "x" * 1500, "/c": "last"}
 
 
-def test_question_shows_where_long_values_differ(start):
+def test_prompt_shows_where_long_values_differ(start):
     member = start()
     with Client(member.client) as client:
         old = client.put("k", "x" * 500 + "old").header.revision
@@ -541,7 +541,7 @@ def test_undo_to_a_time(start):
         assert client.value("k") == b"good"
 
 
-def test_key_that_changes_during_the_question(start, closing):
+def test_key_that_changes_during_the_prompt(start, closing):
     member = start()
     with Client(member.client) as client:
         client.put("/a", "old")
@@ -717,7 +717,7 @@ def test_backup_that_is_old_or_of_another_cluster(start, tmp_path, api):
     attempt(foreign, "--yes")
 
 
-def test_v2_directory_that_is_replaced_during_the_question(start, closing, tmp_path):
+def test_v2_directory_that_is_replaced_during_the_prompt(start, closing, tmp_path):
     member, backup = start(), tmp_path / "saved.db"
     ctl(member, "snapshot", "save", backup)
     assert member.request("PUT", "/v2/keys/a?dir=true").status == 201

@@ -1,7 +1,6 @@
-"""A compose file, carried out: a container for each service, with an address and a network of its
-own on one wire, services known by their names, published ports forwarded from the loopback of a
-machine that is apart from this one, named volumes that outlive the containers. As a stack of Docker
-Swarm, a service gets its name only when it passes its health check."""
+"""Runs a compose file. Each service gets a container with its own address on a shared bridge, and is reachable by its
+name. Published ports are forwarded from the loopback of an isolated host, and named volumes outlive the containers. In
+a stack of Docker Swarm, the name of a service resolves only when it passes its health check."""
 
 import shlex
 import subprocess
@@ -12,7 +11,7 @@ import yaml
 import harness
 import image_engine
 
-# One end of the wire is the machine's, the rest is handed out; a recreated container gets another.
+# The host has the first address of the bridge. Each new or recreated container gets the next free address.
 MACHINE = "172.18.0.1"
 FIRST = 2
 # Waits for connections to a port of the loopback and passes them on to a container.
@@ -42,12 +41,12 @@ asyncio.run(main())
 
 
 class Compose:
-    """`images` by name; `directory` is where volumes are kept."""
+    """A running compose file. `images` has the images by name, and `directory` holds the volumes."""
 
     def __init__(self, path, images, directory):
         self.images, self.directory = images, directory
         content = yaml.safe_load(path.read_text())
-        assert set(content) <= {"version", "services", "volumes"}, "the rest is not carried out"
+        assert set(content) <= {"version", "services", "volumes"}, "other keys are not implemented"
         self.services, self.volumes = content["services"], content["volumes"]
         for name, service in self.services.items():
             assert set(service) <= {"image", "restart", "stop_grace_period", "environment", "ports",
@@ -59,7 +58,7 @@ class Compose:
         self.next_address = FIRST
 
     def ports(self, name):
-        """Of the machine and of the container."""
+        """Returns the published ports, each as the port of the host and that of the container."""
         return [tuple(int(port) for port in text.split(":"))
                 for text in self.services[name].get("ports", ())]
 
@@ -114,7 +113,7 @@ class Compose:
         harness.eventually(lambda: self.is_healthy(name), harness.READY_SECONDS, f"the health of {name}", 0.3)
 
     def members(self):
-        """Each service as a member that has its name, for assert_recovered."""
+        """Returns a member for each service, named after it, for assert_recovered."""
         return [container.member(name=name, peer=f"http://{name}:2380") for name, container in self.containers.items()]
 
     @property
@@ -123,7 +122,7 @@ class Compose:
         return self.wire.wire
 
     def volume(self, image, name, target):
-        """A named volume begins as what the image has in its place."""
+        """A new named volume gets the files that the image has at its mount point."""
         assert name in self.volumes, f"no volume {name}"
         place = self.directory / name
         if not place.exists():
@@ -139,8 +138,8 @@ class Compose:
         assert process.stdout.readline() == "up\n"
 
     def down(self):
-        """Containers and network end and are removed; volumes stay. The code that every process 1
-        ended with, within its grace."""
+        """Stops and deletes the containers and the network, but keeps the volumes. Returns the exit code of each
+        process 1, which must exit within its grace period."""
         codes = {}
         for name, container in self.containers.items():
             grace = self.services[name].get("stop_grace_period", "10s")

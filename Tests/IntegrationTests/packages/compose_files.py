@@ -76,7 +76,7 @@ SERVICES = {
     "bug report with a volume for the data only": Service(
         f"-v V/data:/bitnami/etcd/data {OPEN} IMAGE", "data", BITNAMI),
 
-    # Variations of those.
+    # Variations of the services above.
     "newer etcd, without our entrypoint": Service(
         f"-v V/etcd:/var/lib/etcd --entrypoint etcd IMAGE --name one {FLAGS}", "etcd/one.etcd", name="one"),
     "older etcd, from a shell": Service(f"-v V/data:/default.etcd IMAGE sh -c 'exec etcd {FLAGS}'", "data"),

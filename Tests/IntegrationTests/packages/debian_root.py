@@ -1,6 +1,5 @@
-"""A Debian system of its own: made by debootstrap once, kept in a temporary directory, and the lower
-layer of each test's; booted with systemd-nspawn where that works. Its network is apart from the
-machine's, so that well-known ports are free."""
+"""An isolated Debian system. debootstrap creates it once in a temporary directory, and each test puts an overlay on it.
+It boots with systemd-nspawn where that works. It has its own network, so that well-known ports are free."""
 
 import os
 import pathlib
@@ -18,7 +17,7 @@ SUITE = os.environ.get("ETCD_SWIFT_SUITE", "bullseye")
 MIRROR = os.environ.get("ETCD_SWIFT_MIRROR", "http://deb.debian.org/debian")
 CACHE = pathlib.Path(os.environ.get(
     "ETCD_SWIFT_ROOT_CACHE", os.path.join(tempfile.gettempdir(), f"etcd-swift-root-{SUITE}")))
-# What the tests use, so that nothing needs the network later; systemd to run units. The modules for names
+# The packages that the tests use, so that nothing needs the network later. systemd runs the units, and the NSS modules
 # are those of most distributions.
 INCLUDED = ("ca-certificates,curl,dbus,etcd-client,etcd-server,libnss-myhostname,libnss-resolve,openssl,"
             "procps,rpm,systemd-sysv")
@@ -26,14 +25,14 @@ BOOT_SECONDS = 60
 
 
 class NotPossible(Exception):
-    """Why there can be no such system here."""
+    """Raised with the reason why this machine cannot run such a system."""
 
 
 def make():
-    """A copy of the cached system."""
+    """Returns a copy of the cached system."""
     fill_cache()
     directory = pathlib.Path(tempfile.mkdtemp(prefix="etcd-it-root-"))
-    # Nothing is copied: what changes lies over the cached system.
+    # Nothing is copied: changes go to an overlay on the cached system.
     for name in ("root", "changes", "work"):
         (directory / name).mkdir()
     done = harness.run(["mount", "-t", "overlay", "overlay", "-o",
@@ -63,7 +62,7 @@ def fill_cache():
                             str(CACHE / "root"), MIRROR], seconds=900)
         if done.returncode != 0:
             raise NotPossible(f"debootstrap failed: {done.stdout[-500:]}{done.stderr[-500:]}")
-        # Debian starts it at once, on the ports of the program under test.
+        # Debian starts etcd at once, on the ports of the program under test.
         harness.run(["systemctl", f"--root={CACHE}/root", "disable", "etcd"], check=True)
         ready.write_text(INCLUDED)
 
@@ -79,7 +78,7 @@ class DebianRoot:
         return self.path / str(path).lstrip("/")
 
     def files(self):
-        """Every name below the root that a package could have left."""
+        """Returns every path below the root that a package could have left behind."""
         left_out = ("proc", "sys", "dev", "run", "tmp", "var/log", "var/cache", "var/tmp",
                     "var/lib/dpkg", "var/lib/systemd", "root")
         found = set()
@@ -93,8 +92,7 @@ class DebianRoot:
     # Running commands
 
     def boot(self, network=None, hostname="machine"):
-        """Starts systemd, in a network of its own unless one is named by its path; says whether it
-        came up."""
+        """Starts systemd, and returns whether it came up. It gets a new network, unless the path of one is given."""
         if shutil.which("systemd-nspawn") is None or os.environ.get("ETCD_SWIFT_NO_NSPAWN"):
             return self.use_as_chroot()
         self.log = open(self.directory / "boot.log", "wb")
@@ -119,12 +117,12 @@ class DebianRoot:
         return self.use_as_chroot()
 
     def use_as_chroot(self):
-        """Tools of the system want to see processes there, too."""
+        """Mounts /proc, which the system's tools need in a chroot, too."""
         subprocess.run(["mount", "-t", "proc", "proc", str(self.file("/proc"))], check=True)
         return False
 
     def run(self, *words, seconds=120, check=False):
-        """A command inside: in the booted system, else in a chroot with a network of its own."""
+        """Runs a command in the booted system, or else in a chroot with its own network."""
         if self.leader is not None:
             inside = ["nsenter", "-t", str(self.leader), "-m", "-u", "-i", "-n", "-p", "--"]
         else:
@@ -141,7 +139,7 @@ class DebianRoot:
         if self.nspawn is None:
             return
         if self.leader is not None and self.nspawn.poll() is None:
-            # Pulls the plug; nothing of this system is needed again.
+            # Kills the system without a shutdown, because nothing of it is needed again.
             os.kill(self.leader, signal.SIGKILL)
         else:
             self.nspawn.kill()
@@ -176,9 +174,8 @@ class SystemdUnit:
 
 
 class UnitDouble:
-    """Does for one unit what systemd would where that cannot run: its environment, its user, its
-    program, and the socket that is told when it is ready. The chroot shares the machine's
-    network."""
+    """A stand-in for systemd on machines where it cannot run. It gives the program of one unit its environment, its
+    user and the notification socket. The chroot shares the machine's network."""
 
     def __init__(self, root, name):
         self.root = root

@@ -1,6 +1,5 @@
-"""As much of a container engine as testing an image takes: unpacks it with umoci, and carries out
-`docker run` lines in name spaces of their own. Containers share one network, which is apart from the
-machine's."""
+"""A minimal container engine for the tests of an image. It unpacks the image with umoci, and runs `docker run` lines in
+new namespaces. Containers share one network, which is isolated from the machine's."""
 
 import argparse
 import json
@@ -18,10 +17,10 @@ import pytest
 import harness
 from remote import Remote
 
-# What engines leave to a container's root unless told otherwise.
+# The capabilities that engines give a container's root by default.
 CAPABILITIES = ("audit_write chown dac_override fowner fsetid kill mknod net_bind_service net_raw "
                 "setfcap setgid setpcap setuid sys_chroot").split()
-# The system calls of an old engine: what runs there runs on newer ones.
+# The system call filter of an old engine. A program that runs there also runs on newer engines.
 OLD_DOCKER = [sys.executable, str(pathlib.Path(__file__).with_name("old_docker.py"))]
 
 
@@ -29,7 +28,7 @@ class Image:
     """An OCI archive, unpacked."""
 
     def __init__(self, archive):
-        # In memory: disks are slow to delete so many new files.
+        # The files are kept in memory, because disks are slow to delete so many new files.
         self.place = pathlib.Path(tempfile.mkdtemp(prefix="etcd-it-image-"))
         subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", self.place], check=True)
         self.root = self.place / "root"
@@ -51,7 +50,7 @@ class Image:
 
 
 class Network:
-    """A loopback of its own."""
+    """A network namespace with its own loopback."""
 
     def __init__(self):
         self.holder = subprocess.Popen(
@@ -65,7 +64,7 @@ class Network:
         return harness.run([*self.inside, *words])
 
     def member(self, name, host):
-        """The member with the standard ports at this address, for assert_recovered."""
+        """Returns the member with the standard ports at this address, for assert_recovered."""
         return Remote(self.holder.pid, name, f"http://{host}:2379", f"http://{host}:2380")
 
     def close(self):
@@ -74,7 +73,7 @@ class Network:
 
 
 class Machines:
-    """Networks of several machines on one wire. Addresses by name."""
+    """The networks of several machines on one bridge. The addresses are given by name."""
 
     def __init__(self, addresses):
         self.wire = Network()
@@ -108,7 +107,7 @@ for option in ("-e", "-v", "--cap-drop", "--ulimit"):
     OPTIONS.add_argument(option, action="append", default=[])
 for option in ("--name", "--user", "--security-opt", "--entrypoint", "--workdir"):
     OPTIONS.add_argument(option, default="")
-# All containers of a network share its loopback, and no test stops an engine.
+# These options are ignored: all containers of a network share its loopback, and no test stops an engine.
 for option in ("-p", "--restart", "--network"):
     OPTIONS.add_argument(option, action="append")
 OPTIONS.add_argument("image")
@@ -116,8 +115,8 @@ OPTIONS.add_argument("command", nargs=argparse.REMAINDER)
 
 
 class Container:
-    """What `docker run …` starts: an image's process 1 with a layer, volumes and processes of its
-    own. `hosts` are addresses by name."""
+    """A container as `docker run` starts it, with its own layer, volumes and process namespace.
+    `hosts` maps names to addresses."""
 
     def __init__(self, image, network, line, hosts=None):
         self.image, self.network = image, network
@@ -152,8 +151,8 @@ class Container:
                  "-ec", "\n".join(script)], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def inside(self, *words):
-        """The command with the container's root directory, user, capabilities, limits, environment
-        and system calls."""
+        """Returns the command with the container's root directory, user, capabilities, limits,
+        environment and system calls."""
         options = self.options
         dropped = CAPABILITIES if "ALL" in options.cap_drop else options.cap_drop
         kept = [f"+{name}" for name in CAPABILITIES if name not in dropped]
@@ -173,11 +172,11 @@ class Container:
         return pathlib.Path(self.log_path).read_text(errors="replace")
 
     def status(self):
-        """What the kernel tells about process 1."""
+        """Returns the kernel's status of process 1."""
         return pathlib.Path(f"/proc/{self.pid()}/status").read_text()
 
     def pid(self):
-        """Of the container's process 1."""
+        """Returns the PID that the container's process 1 has on the host."""
         def child():
             assert self.engine.poll() is None, self.log()
             return self.children()
@@ -188,12 +187,12 @@ class Container:
         return [int(pid) for pid in place.read_text().split()]
 
     def run(self, *words):
-        """docker exec."""
+        """Runs a command like `docker exec`."""
         return harness.run(["nsenter", "-t", str(self.pid()), "--mount", "--pid", "--net",
                             *self.inside(*words)])
 
     def member(self, **settings):
-        """The member in this container, for assert_recovered. The settings are those of Remote."""
+        """Returns the member in this container, for assert_recovered. The settings are those of Remote."""
         return Remote(self.network.holder.pid, log=self.log, alive=lambda: self.engine.poll() is None, **settings)
 
     def is_healthy(self):
@@ -209,13 +208,13 @@ class Container:
             raise AssertionError(f"{error}\n{self.log()[-3000:]}") from None
 
     def stop(self, seconds=harness.READY_SECONDS):
-        """docker stop; the code that process 1 ended with."""
+        """Stops the container like `docker stop`, and returns the exit code of process 1."""
         os.kill(self.pid(), signal.SIGTERM)
         return self.engine.wait(seconds)
 
     def close(self):
         if self.engine.poll() is None:
-            # Process 1 does not end with the engine: it may be another user, which cancels that.
+            # Process 1 may outlive the engine, because a change of its user clears the parent-death signal.
             for pid in self.children():
                 os.kill(pid, signal.SIGKILL)
             self.engine.kill()

@@ -141,7 +141,7 @@ class Kubelet:
         return pod["metadata"]["name"]
 
     def run(self, pod, address=None, options=()):
-        """Starts any pod, and returns its container; that which prepares it, if the pod is held."""
+        """Starts any pod, and returns its container. Returns the init container if that keeps the pod from starting."""
         address = address or next(self.unused)
         network = self.machines.attach(address, address)
         for spec in pod["spec"].get("initContainers", ()):
@@ -155,7 +155,7 @@ class Kubelet:
         return self._run(spec, pod, network, options)
 
     def _run(self, container, pod, network, options):
-        assert not {"command", "lifecycle", "envFrom"} & set(container), "not carried out"
+        assert not {"command", "lifecycle", "envFrom"} & set(container), "not implemented"
         assert container["securityContext"] == {
             "allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True,
             "capabilities": {"drop": ["ALL"]}}
@@ -187,14 +187,14 @@ class Kubelet:
         """Runs the hook of these objects beside the present ones. Returns its exit code and its log."""
         place = self.directory / f"api-{len(self.containers)}"
         place.mkdir(0o755)
-        authority = tls_certs.Authority(place, "authority")
-        pair = authority.leaf("server", san=f"IP:{SUBNET}.1", usage="serverAuth")
+        ca = tls_certs.CA(place, "authority")
+        pair = ca.leaf("server", san=f"IP:{SUBNET}.1", usage="serverAuth")
         pods = [{**pod, "status": {"conditions": [{"type": "Ready", "status": str(
                     self.pods[number].engine.poll() is None and self.passes(number, "readiness"))}],
                                    "containerStatuses": [{"name": "etcd", "state": self._state(number)}]}}
                 for number, pod in self.specs.items() if number in self.pods]
         files = {"statefulsets": json.dumps({"items": [self.stateful_set]}), "pods": json.dumps({"items": pods}),
-                 "token": "token", "ca.crt": pathlib.Path(authority.cert).read_text()}
+                 "token": "token", "ca.crt": pathlib.Path(ca.cert).read_text()}
         for name, text in files.items():
             (place / name).write_text(text)
             (place / name).chmod(0o644)

@@ -19,8 +19,8 @@ BLOCKS = {name: block.commands for name, block in documents.NAMED.items() if blo
 ENVIRONMENT = BLOCKS["environment"]
 # The manual shows the outputs of Debian 11. Other releases of etcdctl, openssl and systemd print other texts.
 SHOWS_THIS_SYSTEM = debian_root.SUITE == "bullseye"
-# A change of the membership is refused until members have been connected for some seconds: whoever
-# types the commands repeats them. Any other error counts at once.
+# The cluster rejects membership changes until its members have been connected for some seconds, so an operator retries
+# the command. Any other error fails at once.
 PATIENCE = """etcdctl() {
     for turn in $(seq 30); do
         command etcdctl "$@" 2>/tmp/refusal && return
@@ -47,9 +47,8 @@ class Machine:
         return self.root.file(path)
 
     def do(self, block, about=None, patience=False, as_shown=True):
-        """A block of the manual, typed where the variables for etcdctl are set; with this machine's
-        name and address where it wants them, or the name of the one that it is about. The output must be the
-        one that the manual shows, unless `as_shown` is false because the situation is another one."""
+        """Runs a block of the manual with the variables for etcdctl, and with this machine's name and address. `about`
+        gives the name of another member instead. The output must match the manual, unless `as_shown` is false."""
         text = re.sub(r"(?m)^name=infra\d", f"name={about or self.name}", BLOCKS[block])
         text = re.sub(r"(?m)^(name=\w+ address=).*$", rf"\g<1>{self.address}", text)
         printed = self.ask("exec 2>&1\n" + (PATIENCE if patience else "") + text)
@@ -58,14 +57,14 @@ class Machine:
         return printed
 
     def do_alone(self, block):
-        """A block for a single member with the default configuration, typed without the cluster's variables."""
+        """Runs a block for a single member with the default configuration, without the cluster's variables."""
         printed = self.shell("exec 2>&1; export ETCDCTL_API=3\n" + BLOCKS[block])
         if SHOWS_THIS_SYSTEM:
             documents.assert_shows(block, printed)
         return printed
 
     def ask(self, text):
-        """Commands, etcdctl's variables being set."""
+        """Runs commands with the variables for etcdctl."""
         return self.shell(ENVIRONMENT + text)
 
     def shell(self, text):
@@ -84,7 +83,7 @@ class Machine:
         return debian_root.SystemdUnit(self.root, "etcd-swift").pid()
 
     def pull_the_plug(self):
-        """The member ends without a word, and nothing starts it again."""
+        """Kills the member, and keeps systemd from restarting it."""
         self.shell(f"kill -9 {self.pid()}; systemctl stop etcd-swift")
 
     def assert_recovered_alone(self, writes, name="default"):

@@ -6,10 +6,10 @@ import subprocess
 
 import harness
 
-# What differs from run to run. Tables pad an id that has fewer digits than the others.
+# What differs from run to run. Tables pad an ID that has fewer digits than the others.
 VARYING = [(r"\b[0-9a-f]{10,20}\b", "ID"), (r"│ +ID │", "│ ID │"), (r"took = \S+", "took"),
            (r"\d{4}-\d\d-\d\dT[\d:.]+Z", "TIME"), (r"8080': \d+", "8080': COUNT"),
-           # A member on a slow disk repeats its own first writes, which take indexes of the v2 store.
+           # A member on a slow disk retries its own first writes, which use up indexes of the v2 store.
            (r'Index":\d+', 'Index":NUMBER')]
 
 
@@ -39,7 +39,7 @@ class Terminal:
         return shown
 
     def new(self):
-        """The output that no test has seen yet."""
+        """Returns the output that no test has seen yet."""
         return self.output.read_bytes()[self.seen:].decode()
 
     def close(self):
@@ -48,7 +48,7 @@ class Terminal:
 
 
 def plain(text):
-    """Lines without what varies. Members are listed in the order of their ids, so lines are sorted."""
+    """Returns the lines without their varying parts. They are sorted, because members are listed by their IDs."""
     for pattern, name in VARYING:
         text = re.sub(pattern, name, text)
     return sorted(text.strip().splitlines())

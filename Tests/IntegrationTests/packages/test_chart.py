@@ -42,7 +42,7 @@ PEERS = "tls.peerSecret=peer"
 TLS = ["tls.clientSecret=client", PEERS]
 BACKUPS = ["backup.url=file:///backups", "backup.existingClaim=backups"]
 MONITORING = ["metrics.serviceMonitor=true", "metrics.alerts=true", "metrics.labels.release=prometheus"]
-# All that needs no custom resources.
+# All features that need no custom resources.
 EVERYTHING = [
     *USERS, *TLS, *BACKUPS, "tls.requireClientCertificates=true", "backup.existingSecret=s3",
     "image.pullSecrets={registry}", "persistence.storageClass=fast", "podAnnotations.team=shop",
@@ -184,7 +184,8 @@ def test_notes_explain_pods_that_wait_for_the_hook():
 def test_clusters_of_one_release_share_nothing(tmp_path):
     names = {"etcd": [], "meta": [], "second": ["nameOverride=locks"], "third": ["fullnameOverride=" + "a" * 52]}
     objects = render(chart=parent_chart(tmp_path, *names), *(
-        f"{alias}.{value}" for alias in names for value in [*names[alias], *EVERYTHING, *MONITORING, "tls.peerSecret="]))
+        f"{alias}.{value}" for alias in names
+        for value in [*names[alias], *EVERYTHING, *MONITORING, "tls.peerSecret="]))
     clusters = {name: [item for item in objects if item["metadata"]["name"].startswith(name)]
                 for name in ("shop-etcd", "shop-meta", "shop-locks", "a" * 52)}
     # `helm template` accepts the name of a release twice.
@@ -323,13 +324,13 @@ class APIServer:
     """A kube-apiserver on the loopback, which keeps its objects in `member`."""
 
     def __init__(self, program, member, directory):
-        authority = tls_certs.Authority(directory, "ca")
-        pair = authority.leaf("server", san="IP:127.0.0.1", usage="serverAuth")
-        self.authority = authority.cert
-        self.context = ssl.create_default_context(cafile=authority.cert)
+        ca = tls_certs.CA(directory, "ca")
+        pair = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth")
+        self.ca_file = ca.cert
+        self.context = ssl.create_default_context(cafile=ca.cert)
         self.port, self.log = harness.free_port(), directory / "log"
         (directory / "tokens").write_text("token,admin,1,system:masters\neditor,editor,2\n")
-        # That of the administrator, and that of a user without rights so far.
+        # The kubeconfig of the administrator, and that of a user who has no permissions yet.
         self.configuration, self.editor = directory / "kubeconfig", directory / "editor"
         for file, token in [(self.configuration, "token"), (self.editor, "editor")]:
             file.write_text(json.dumps({
@@ -337,7 +338,7 @@ class APIServer:
                 "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
                 "users": [{"name": "test", "user": {"token": token}}],
                 "clusters": [{"name": "test", "cluster": {
-                    "server": f"https://127.0.0.1:{self.port}", "certificate-authority": authority.cert}}]}))
+                    "server": f"https://127.0.0.1:{self.port}", "certificate-authority": ca.cert}}]}))
         with self.log.open("wb") as log:
             self.process = subprocess.Popen([
                 program, f"--etcd-servers={member.client}", "--bind-address=127.0.0.1",
@@ -380,7 +381,7 @@ class APIServer:
         _, text = self.request(f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts/{pod['serviceAccountName']}/token",
                                {"spec": {}})
         (directory / "token").write_text(json.loads(text)["status"]["token"])
-        shutil.copy(self.authority, directory / "ca.crt")
+        shutil.copy(self.ca_file, directory / "ca.crt")
         _, *arguments = (kubelet.expanded(word, {}) for word in pod["containers"][0]["args"])
         return harness.run([harness.OURS, *arguments, f"--service-account={directory}"], seconds=120, environment={
             "KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(self.port)})
@@ -392,8 +393,8 @@ class APIServer:
 
 @pytest.fixture(scope="module")
 def shared_server(tmp_path_factory):
-    """An API server and its member. It exits if a step of its start takes half a minute, so its tests must run
-    alone."""
+    """An API server and its member. The server exits if a step of its startup takes half a minute,
+    so its tests must run alone."""
     tool("helm")
     program = tool("kube-apiserver")
     with contextlib.closing(harness.single()) as member:
@@ -448,7 +449,7 @@ def test_objects_return_after_a_restore_to_a_point_in_time(start, closing, tmp_p
 
 
 @pytest.mark.alone
-def test_api_server_accepts_it_and_the_hook_guards_it(server, tmp_path):
+def test_api_server_accepts_the_chart_and_the_hook_guards_upgrades(server, tmp_path):
     def run(*words, values):
         succeeded(helm(*words, "--no-hooks", CHART, values=values, configuration=server.configuration))
 
@@ -585,9 +586,9 @@ def node(image, closing, tmp_path):
     made = closing(kubelet.Kubelet(image, tmp_path))
     made.secrets["root"] = {"etcd-root-password": PASSWORD}
     for side in ("client", "peer", "other"):
-        authority = tls_certs.Authority(tmp_path, f"{side}-ca")
-        pair = authority.leaf(side, san=f"DNS:*.{DOMAIN}", usage="serverAuth,clientAuth")
-        files = {"tls.crt": pair.cert, "tls.key": pair.key, "ca.crt": authority.cert}
+        ca = tls_certs.CA(tmp_path, f"{side}-ca")
+        pair = ca.leaf(side, san=f"DNS:*.{DOMAIN}", usage="serverAuth,clientAuth")
+        files = {"tls.crt": pair.cert, "tls.key": pair.key, "ca.crt": ca.cert}
         made.secrets[side] = {key: pathlib.Path(path).read_text() for key, path in files.items()}
     return made
 
@@ -705,7 +706,7 @@ def test_shrinking_and_growing_again(node):
     node.apply(one)
     recovered(node, KEPT, as_root=True, has_tls=True)
     etcdctl(node, 0, "put", "alone", "value", as_root=True)
-    # The claims have the files of the removed members.
+    # The claims still hold the data directories of the removed members.
     assert node.run_hook(three)[0] == 0
     node.apply(three)
     bring_up(node, 1, 2)
@@ -761,7 +762,7 @@ class Release:
 
 @pytest.mark.alone
 def test_upgrade_that_fails_after_kubectl_scale(server, node, tmp_path):
-    """The steps of the manual."""
+    """Follows the steps of the manual."""
     release, upgrade = Release(server, node, tmp_path), "helm upgrade etcd packaging/chart -f values.yaml"
     succeeded(release.run(f"{upgrade} --install --no-hooks", 3))
     for number in range(3):
@@ -786,7 +787,7 @@ def test_upgrade_that_fails_after_kubectl_scale(server, node, tmp_path):
 
 @pytest.mark.long
 def test_scaling_without_hook(node, tmp_path):
-    """The steps of the manual, with its certificate."""
+    """Follows the steps of the manual, with the certificate that it creates."""
     certificate, values, _ = without_hook()
     succeeded(harness.run(["sh", "-ec", f"cd {tmp_path}\n{certificate.split('kubectl')[0]}"]))
     node.secrets["etcd-peer"] = {
@@ -812,7 +813,7 @@ def test_scaling_without_hook(node, tmp_path):
 
 @pytest.mark.long
 def test_two_lost_volumes(node):
-    """The steps of the manual."""
+    """Follows the steps of the manual."""
     recover = ["etcd-swift", "recover", "--data-dir", "/var/lib/etcd/data"]
     node.apply(render(PEERS))
     bring_up(node, 0, 1, 2)

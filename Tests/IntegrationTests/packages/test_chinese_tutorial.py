@@ -18,7 +18,7 @@ from terminal import Terminal, plain
 pytestmark = pytest.mark.skipif(
     harness.TESTING_REFERENCE, reason="packages are made of our program only")
 
-# How each error of the table comes about.
+# The commands that cause each error of the tutorial's table.
 MISTAKES = {
     "context deadline exceeded": "etcdctl --command-timeout 1s --endpoints 127.0.0.1:5555 get message",
     "bind: address already in use": "etcd --data-dir other",

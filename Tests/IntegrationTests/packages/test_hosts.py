@@ -1,6 +1,6 @@
-"""The tarball and the RPM on hosts that have nothing of the one they were made on: Debian 11, and a root
-directory with a static busybox, /etc/hosts, /proc and the package alone. Three members find each other by name;
-a fourth one starts from their snapshot."""
+"""The tarball and the RPM on hosts that share nothing with the build machine: Debian 11, and a root
+directory with only a static busybox, /etc/hosts, /proc and the package. Three members find each
+other by name, and a fourth member starts from their snapshot."""
 
 import contextlib
 import os
@@ -18,7 +18,7 @@ import harness
 import test_packages
 from recovery import assert_recovered
 from remote import Remote
-from tls_certs import Authority
+from tls_certs import CA
 from tls_member import etcdctl
 from v3_client import grpc
 
@@ -29,7 +29,7 @@ BUSYBOX = "/bin/busybox"
 # Host and package of the three members and of the fourth.
 HOSTS = [("busybox", "tarball"), ("busybox", "rpm"), ("Debian", "rpm"), ("Debian", "tarball")]
 NAMES = {f"infra{n}": f"127.0.0.{n + 1}" for n in range(len(HOSTS))}
-# What the releases of etcd tell people to type.
+# The command that etcd's release notes give for unpacking.
 UNPACK = """mkdir -p /tmp/etcd-download-test /usr/local/bin
 tar xzf /package -C /tmp/etcd-download-test --strip-components=1
 mv /tmp/etcd-download-test/etcd* /usr/local/bin"""
@@ -97,7 +97,7 @@ class HostMember(harness.Member):
                       lambda: "\n".join(self.journal.entries), self.alive)
 
     def tool(self, *words, program=None):
-        """A subcommand of the packaged program."""
+        """Runs a subcommand of the packaged program."""
         return harness.run([*self.wrapper, program or self.binary, *words])
 
     def close(self):
@@ -142,11 +142,11 @@ def debian():
 
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory):
-    """The client's pair is the members'."""
-    authority = Authority(tmp_path_factory.mktemp("tls"), "ca")
+    """The client uses the same certificate and key as the members."""
+    ca = CA(tmp_path_factory.mktemp("tls"), "ca")
     names = [f"DNS:{name},IP:{address}" for name, address in NAMES.items()]
-    pair = authority.leaf("member", san=",".join(names), usage="serverAuth,clientAuth")
-    return {"ca": authority.cert, "pair": pair}
+    pair = ca.leaf("member", san=",".join(names), usage="serverAuth,clientAuth")
+    return {"ca": ca.cert, "pair": pair}
 
 
 @pytest.fixture(scope="module")
@@ -172,13 +172,13 @@ def credentials(tls):
         *(pathlib.Path(path).read_bytes() for path in (tls["ca"], tls["pair"].key, tls["pair"].cert)))
 
 
-def test_a_cluster_by_names(members, tls):
+def test_cluster_with_host_names(members, tls):
     first = members[0]
     assert etcdctl(first.reachable, "put", "key", "from the first", **tls).returncode == 0
     assert_recovered([member.remote() for member in members[:3]], {"key": "from the first"}, tls=credentials(tls))
     for member in members[:3]:
-        told = "\n".join(member.journal.entries)
-        assert '{"level":"info"' in told and "PRIORITY=6" in told
+        logged = "\n".join(member.journal.entries)
+        assert '{"level":"info"' in logged and "PRIORITY=6" in logged
         assert '"level"' not in member.log()
 
 

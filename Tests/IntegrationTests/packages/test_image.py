@@ -104,7 +104,7 @@ def test_base_consists_of_the_pinned_packages(image, docker):
 
 
 def test_three_members(docker, network, tmp_path):
-    """Both ways of the tutorial: two members name each other, the third one is announced."""
+    """Uses both ways of the tutorial: two members bootstrap statically, and the third member is added later."""
     hosts = {f"infra{n}": f"127.0.0.{n + 1}" for n in range(3)}
 
     def start(style, number, members, state):
@@ -135,12 +135,12 @@ def test_three_members(docker, network, tmp_path):
         assert user(container) == 0
         assert re.search(r"^NSpid:.*\t1$", container.status(), re.M), "the program is process 1"
         assert [*(tmp_path / f"infra{number}").rglob("wal")], "the data is in the volume"
-    # etcdctl is on board, for both APIs.
+    # The image includes etcdctl, for both APIs.
     health = containers[0].run("env", "ETCDCTL_API=3", "etcdctl", "endpoint", "health")
     assert health.returncode == 0, health
     assert "infra2" in containers[0].run(
         "env", "ETCDCTL_API=2", "/etcdctl", "member", "list").stdout
-    # An engine sends SIGTERM to process 1, and expects it to end well.
+    # An engine sends SIGTERM to process 1, and expects a clean exit.
     assert containers[1].stop() == 0
     assert "closed etcd server" in containers[1].log()
     # A container that is started again finds its data.
@@ -206,9 +206,9 @@ def test_hardened(docker, network, tmp_path):
 
 
 def test_mtls_with_a_certificate_only_for_servers(docker, tmp_path):
-    authority = tls_certs.Authority(tmp_path, "ca")
-    authority.leaf("server", san="IP:127.0.0.1", usage="serverAuth")
-    authority.leaf("client")
+    ca = tls_certs.CA(tmp_path, "ca")
+    ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth")
+    ca.leaf("client")
     url = "https://127.0.0.1:2379"
     container = docker(
         f"docker run -v {tmp_path}:/tls -e ETCD_ROOT_PASSWORD=secret IMAGE --data-dir /data --bcrypt-cost 4 "
@@ -261,7 +261,7 @@ def data_of_etcd(tmp_path_factory):
 
 
 def try_service(image, service, data_of_etcd, volumes):
-    """Runs a service on what the original image has left, and again in a new container."""
+    """Runs a service on the data that the original image has left, and again in a new container."""
     line = "docker run " + service.line.replace("-v V", f"-v {volumes}")
     for name in ("mysql", "logs", "backups", "data", "etcd", "bitnami"):
         (volumes / name).mkdir(0o755, parents=True)
@@ -280,7 +280,7 @@ def try_service(image, service, data_of_etcd, volumes):
     peer = data_of_etcd.with_name("peer").read_text() if service.data else service.peer
     # Clients in other containers do not connect to 127.0.0.1.
     client = "http://127.0.0.2:2379"
-    login = ["--user", ":".join(service.user)] if service.user else []
+    credentials = ["--user", ":".join(service.user)] if service.user else []
 
     try:
         for key, expected in [("new", ["old"]), ("newer", ["new", "old"])] if service.data else [("new", [])]:
@@ -292,7 +292,7 @@ def try_service(image, service, data_of_etcd, volumes):
                     container.wait_healthy()
                 assert_recovered([container.member(name=service.name, client=client, peer=peer)],
                                  dict.fromkeys(expected, "1"), only="", user=service.user)
-                put = network.run(harness.OURS, "ctl", "--endpoints", client, *login, "put", key, "1")
+                put = network.run(harness.OURS, "ctl", "--endpoints", client, *credentials, "put", key, "1")
                 assert put.returncode == 0, put.stderr
                 if "file:///" in line:
                     harness.eventually(lambda: [*volumes.glob("backups/*.db")], 60, "a backup")
@@ -309,7 +309,7 @@ def try_service(image, service, data_of_etcd, volumes):
     assert {owner for path, (owner, _) in after.items() if path.is_relative_to(data)} == {service.owner}
 
 
-def test_compose_files_of_others(image, data_of_etcd, tmp_path):
+def test_third_party_compose_files(image, data_of_etcd, tmp_path):
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
         results = {name: pool.submit(try_service, image, service, data_of_etcd, tmp_path / str(number))
                    for number, (name, service) in enumerate(compose_files.SERVICES.items())}
@@ -331,7 +331,7 @@ def test_image_has_no_health_check(image):
 
 
 def test_compose(image, closing, tmp_path):
-    """The compose file as it stands, first on Swarm: its comment says where clients find the members."""
+    """Runs the unchanged compose file, first on Swarm. Its comment says where clients find the members."""
     path = harness.ROOT / "packaging/image/compose.yaml"
     machine = closing(compose.Compose(path, {"etcd-swift": image}, tmp_path))
     urls = [f"http://127.0.0.1:{port}" for port in (2379, 22379, 32379)]
@@ -352,7 +352,7 @@ def test_compose(image, closing, tmp_path):
     names = {json.loads(machine.machine.run("curl", "-s", f"{url}/v2/stats/self").stdout)["name"]
              for url in urls}
     assert names == set(machine.services)
-    # Down removes containers, not volumes; the new ones have other addresses.
+    # `down` deletes the containers, but not the volumes. The new containers have other addresses.
     assert machine.down() == dict.fromkeys(machine.services, 0)
     for name in machine.services:
         assert [found for found in (tmp_path / name).rglob("wal")], f"no data in volume {name}"
@@ -381,7 +381,7 @@ def test_compose(image, closing, tmp_path):
 
 @pytest.mark.long
 def test_compose_for_bitnami(image, closing, tmp_path):
-    """A compose file for bitnami/etcd, with our image's name, on Swarm: users from the first start on."""
+    """Runs a compose file for bitnami/etcd with our image on Swarm. Authentication is enabled from the bootstrap on."""
     names = ("etcd1", "etcd2", "etcd3")
     cluster = ",".join(f"{name}=http://{name}:2380" for name in names)
     path = tmp_path / "docker-compose.yml"

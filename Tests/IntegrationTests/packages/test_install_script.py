@@ -34,7 +34,7 @@ def test_dnf_lacks_a_repository(install):
     assert done.returncode == 1 and "--set-enabled crb" in done.stderr
 
 
-def test_libraries_that_are_there_need_no_package_manager(install):
+def test_installed_libraries_need_no_package_manager(install):
     done = install("--build", dnf=1, pkg_config=0)
     assert done.returncode == 0 and "dnf" not in done.stderr
 
@@ -64,7 +64,7 @@ APT_TOOLS = {"dpkg_query": 1, "dpkg": 0, "sed": 0, "sleep": 0, "env": '"$(shift;
 
 
 def fails_once(directory, error):
-    """The status of a tool that fails with this error in the first call of each subcommand."""
+    """Returns the status of a tool that fails with this error in the first call of each subcommand."""
     return f'''"$([ -e {directory}/$1.called ] && echo 0 || {{
         : >{directory}/$1.called; echo '{error}' >&2; echo 100; }})"'''
 
@@ -86,6 +86,6 @@ def test_another_dnf_is_awaited(install, tmp_path, error):
 
 
 @pytest.mark.parametrize("error, wait", [(APT_LOCKED, "0"), ("E: Unable to locate package", "600")])
-def test_apt_is_repeated_only_for_a_lock_and_within_the_limit(install, tmp_path, error, wait):
+def test_apt_is_retried_only_for_a_lock_and_within_the_limit(install, tmp_path, error, wait):
     done = install("--build", wait=wait, apt_get=fails_once(tmp_path, error), **APT_TOOLS)
     assert done.returncode != 0 and error in done.stderr and "waiting" not in done.stderr

@@ -1,5 +1,5 @@
-"""manual/migration.md and its script `migrate`: the switch and the rollback under systemd, with the units that
-people run, and the check that a member has kept its data."""
+"""manual/migration.md and its script `migrate`: migration and rollback under systemd with common units, and the check
+that a member has kept its data."""
 
 import os
 import shutil
@@ -37,7 +37,7 @@ ExecStart=/bin/bash -c "GOMAXPROCS=$(nproc) /usr/bin/etcd --name=\"${ETCD_NAME}\
 Restart=on-failure
 LimitNOFILE=65536
 """}
-# It has the line ends of Windows, reaches etcd through a link, and does not wait until the member is ready.
+# This unit has Windows line endings, reaches etcd through a link, and does not wait until the member is ready.
 HAND_WRITTEN = {UNIT: r"""[Service]
 User=etcd
 WorkingDirectory=/var/lib/etcd
@@ -109,7 +109,7 @@ def put(machine, name):
 
 
 def state(machine):
-    """Returns what runs, as whom, and which keys it has."""
+    """Returns the running program, its user and its keys."""
     return machine.shell("""pid=$(systemctl show -p MainPID --value etcd)
         stat -c %U /proc/$pid; readlink /proc/$pid/exe
         ETCDCTL_API=3 etcdctl get --prefix ''
@@ -123,7 +123,7 @@ def assert_fails(result, message):
 
 @pytest.mark.parametrize("unit", UNITS)
 @pytest.mark.long_except("hand-written")
-def test_switch_and_roll_back(set_up, unit):
+def test_migration_and_rollback(set_up, unit):
     alone = with_keys(set_up(), UNITS[unit])
     before = state(alone)
     assert before.splitlines() == ["etcd", "/usr/bin/etcd", "old", "v3", "/dir/old", "v2 $x"]
@@ -249,7 +249,7 @@ def test_check_permits_writes(start, migrate, is_compacted):
 
 @pytest.mark.long
 @pytest.mark.parametrize("fault", ["older copy", "value", "members", "v2"])
-def test_check_finds(start, migrate, tmp_path, fault):
+def test_check_detects_each_fault(start, migrate, tmp_path, fault):
     member = start()
     assert member.request("PUT", "/v2/keys/key?value=v2").status == 201
     if fault == "older copy":

@@ -38,7 +38,7 @@ def require_tools(*tools):
 
 
 def build(kind, tmp_path_factory):
-    """The package's path. Each kind is made once in a run, whichever process wants it first."""
+    """Returns the package's path. The first process that needs a kind of package builds it for the whole run."""
     require_tools(*TOOLS[kind])
     place = tmp_path_factory.getbasetemp()
     directory = (place.parent if "PYTEST_XDIST_WORKER" in os.environ else place) / kind
@@ -59,11 +59,11 @@ def deb(tmp_path_factory):
 
 
 def make_newer(deb, directory):
-    """The same files as a later release of the package."""
+    """Repacks the same files as a later release of the package."""
     subprocess.run(["dpkg-deb", "-R", deb, str(directory / "tree")], check=True)
     control = directory / "tree/DEBIAN/control"
     control.write_text(re.sub(r"(?m)^Version: .*$", f"Version: {NEWER}", control.read_text()))
-    # A conffile that changes too: what the administrator wrote must win.
+    # The conffile changes, too. The administrator's version must be kept.
     conf = directory / "tree" / CONF.lstrip("/")
     conf.write_text(conf.read_text() + "# A later release has more to say.\n")
     made = str(directory / f"etcd-swift_{NEWER}.deb")
@@ -145,7 +145,7 @@ def test_manual_is_complete_and_its_links_work(unpacked):
 
 
 def test_symbols(deb, start, tmp_path):
-    """The command of the manual turns a crash of the packed program into lines."""
+    """The command of the manual turns a crash of the packaged program into source lines."""
     subprocess.run(["dpkg-deb", "-x", deb, str(tmp_path)], check=True)
     member = start(binary=str(tmp_path / "usr/bin/etcd-swift"))
     member.signal(signal.SIGSEGV)
@@ -162,7 +162,7 @@ def test_lintian(deb):
     assert tags.stdout == "", tags.stdout
 
 
-# What systemd 219 understands of a unit, as far as ours uses it.
+# The directives of our unit that systemd 219 understands.
 SYSTEMD_219 = set("""Description Documentation After Wants WantedBy Type User Group Environment EnvironmentFile
     ExecStart ExecReload Restart RestartSec TimeoutStartSec TimeoutStopSec WatchdogSec LimitNOFILE
     OOMScoreAdjust UMask CapabilityBoundingSet ProtectSystem ProtectHome PrivateTmp PrivateDevices
@@ -185,11 +185,11 @@ def test_unit_by_version(tmp_path):
                            environment={"PATH": f"{tmp_path}:{os.environ['PATH']}"}, check=True)
         return done.stdout.splitlines()
     assert hardening(219) == ["[Service]"]
-    # Without the first line, the others only forbid.
+    # Without the allow list `@system-service`, the remaining filters are deny lists.
     calls = [line for line in hardening(237) if line.startswith("SystemCallFilter")]
     assert calls[0].startswith("SystemCallFilter=~")
     assert "SystemCallFilter=@system-service" in hardening(239)
-    # The data directory is writable only by way of StateDirectory then.
+    # With ProtectSystem=strict, only StateDirectory makes the data directory writable.
     for version in (232, 234, 235):
         lines = hardening(version)
         assert ("ProtectSystem=strict" in lines) == ("StateDirectory=etcd-swift" in lines), version
@@ -217,7 +217,7 @@ def install(root, deb):
     root.run("dpkg", "--force-confdef", "--force-confold", "-i", "/root/package.deb", check=True)
 
 
-def test_life_of_a_package(root, deb, newer_deb):
+def test_lifecycle_of_a_package(root, deb, newer_deb):
     before = root.files()
     is_booted = root.boot()
     unit = (debian_root.SystemdUnit if is_booted else debian_root.UnitDouble)
@@ -228,7 +228,7 @@ def test_life_of_a_package(root, deb, newer_deb):
     def value(key):
         return root.run("curl", "-s", f"{client}/v2/keys/{key}").stdout
 
-    # Installed: a user, a directory, nothing running.
+    # The installation creates a user and a directory, and starts nothing.
     install(root, deb)
     service = unit(root, "etcd-swift.service")
     assert not service.is_active()
@@ -236,7 +236,7 @@ def test_life_of_a_package(root, deb, newer_deb):
     assert owner == "etcd-swift:etcd-swift 700"
     assert root.run("etcd-swift", "config", "check", "--config-file", CONF).returncode == 0
 
-    # Configured by the file alone, started by the unit. The unknown variable causes a warning.
+    # The file alone configures the member, and the unit starts it. The unknown variable causes a warning.
     configured = settings(client, peer) + "\nETCD_UNKNOWN_SETTING=1\nETCD_BACKUP_URL=file:///var/backups/etcd\n"
     root.file(CONF).write_text(configured)
     root.run("etcd-swift", "config", "check", "--config-file", CONF, check=True)
@@ -248,7 +248,7 @@ def test_life_of_a_package(root, deb, newer_deb):
              check=True)
     assert_recovered([member], {"kept": "too"})
     root.run("etcd-swift", "healthcheck", "--endpoints", client, check=True)
-    # By the name of etcd's tool.
+    # The program also runs under the name of etcd's tool.
     assert "etcdutl version: 3.7" in root.run("/usr/lib/etcd-swift/etcdutl", "version").stdout
     user = root.run("ps", "-o", "user=", "-p", str(first)).stdout.strip() if is_booted else ""
     assert user in ("", "etcd-swift", "etcd-sw+")
@@ -256,14 +256,14 @@ def test_life_of_a_package(root, deb, newer_deb):
     assert mode == "700"
     if is_booted:
         # In the journal, lines have the priority of their level.
-        told = root.run("journalctl", "-u", "etcd-swift", "-o", "cat", "-p", "warning").stdout
-        assert '"level":"warn"' in told and '"level":"info"' not in told
+        logged = root.run("journalctl", "-u", "etcd-swift", "-o", "cat", "-p", "warning").stdout
+        assert '"level":"warn"' in logged and '"level":"info"' not in logged
         # systemd understands every line of the unit and of its hardening.
-        told = root.run("journalctl", "-t", "systemd", "-o", "cat").stdout
-        assert not re.search(r"etcd-swift\.service\S*:\d+: ", told), told
-        # Nothing that the runtime does at a start fails.
-        told = root.run("journalctl", "-u", "etcd-swift", "-o", "cat").stdout
-        assert not re.search(r"Failed to .* errno=", told), told
+        logged = root.run("journalctl", "-t", "systemd", "-o", "cat").stdout
+        assert not re.search(r"etcd-swift\.service\S*:\d+: ", logged), logged
+        # Nothing that the runtime does at startup fails.
+        logged = root.run("journalctl", "-u", "etcd-swift", "-o", "cat").stdout
+        assert not re.search(r"Failed to .* errno=", logged), logged
         # The hardening hides a part of /proc, and allows no backups at this place.
         started = re.search(r"(?m)^process_start_time_seconds (.*)", root.run("curl", "-s", f"{client}/metrics").stdout)
         assert abs(float(started[1]) - time.time()) < 3600
@@ -274,7 +274,7 @@ def test_life_of_a_package(root, deb, newer_deb):
         root.run("systemctl", "reload", "etcd-swift", check=True)
         root.run("mv", "/root/kill", "/bin/kill", check=True)
         assert service.pid() == first
-        # A crash is answered by a start.
+        # systemd restarts the member after a crash.
         root.run("kill", "-9", str(first), check=True)
         harness.eventually(lambda: service.is_active() and service.pid() not in (0, first), 40,
                            "a start after a crash")
@@ -282,7 +282,7 @@ def test_life_of_a_package(root, deb, newer_deb):
         root.run("systemctl", "enable", "etcd-swift", check=True)
         first = service.pid()
 
-    # Upgraded: data and settings stay; what runs is the new program.
+    # An upgrade keeps the data and the settings, and runs the new program.
     if not is_booted:
         service.stop()
     install(root, newer_deb)
@@ -295,7 +295,7 @@ def test_life_of_a_package(root, deb, newer_deb):
     assert_recovered([member], {"kept": "too"})
     assert root.file(CONF).read_text() == configured
 
-    # Removed: the data stays, for whoever installs it again.
+    # Removing the package keeps the data for a later installation.
     if not is_booted:
         service.stop()
     root.run("dpkg", "-r", "etcd-swift", check=True)
@@ -307,7 +307,7 @@ def test_life_of_a_package(root, deb, newer_deb):
     assert '"value":"through upgrades"' in value("kept")
     assert_recovered([member], {"kept": "too"})
 
-    # Purged: nothing is left.
+    # Purging the package leaves nothing behind.
     if not is_booted:
         service.stop()
     root.run("dpkg", "-P", "etcd-swift", check=True)
@@ -326,7 +326,7 @@ def test_rpm(tmp_path_factory):
     assert "-rwxr-xr-x root /usr/bin/etcd-swift" in files
     assert f"drwx------ etcd-swift {DATA}" in files
     assert CONF in ask("-qpc").splitlines()
-    # All that rpm 4.11 of CentOS 7 knows.
+    # The package may use only the features that rpm 4.11 of CentOS 7 knows.
     assert set(re.sub(r" <= .*", "", ask("-qp", "--requires")).split()) == {
         "/bin/sh", "shadow-utils", "systemd", "rpmlib(CompressedFileNames)", "rpmlib(FileDigests)",
         "rpmlib(PayloadFilesHavePrefix)"}
@@ -335,7 +335,7 @@ def test_rpm(tmp_path_factory):
         assert f"{part} scriptlet" in scripts, part
     for script in re.split(r"(?m)^\w+ scriptlet .*$", scripts)[1:]:
         assert subprocess.run(["sh", "-n"], input=script, text=True).returncode == 0, script
-    # Unpacked by rpm itself, into a root of its own.
+    # rpm itself unpacks the package into a separate root directory.
     place = tmp_path_factory.mktemp("root")
     done = harness.run(["rpm", "--root", str(place), "--nodeps", "--noscripts", "--nosignature",
                         "-i", rpm])
@@ -353,8 +353,8 @@ def test_rpmlint(tmp_path_factory):
 
 
 @pytest.mark.long
-def test_life_of_an_rpm(root, tmp_path_factory):
-    """By rpm itself, beside the systemd of Debian."""
+def test_lifecycle_of_an_rpm(root, tmp_path_factory):
+    """rpm itself manages the package, on a Debian system with systemd."""
     if root.leader is None and not root.boot():
         pytest.skip("systemd does not boot in systemd-nspawn here")
     shutil.copy(build("rpm", tmp_path_factory), root.file("/root/package.rpm"))

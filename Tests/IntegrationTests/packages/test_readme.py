@@ -22,7 +22,7 @@ COMMANDS = {block.name: block.commands for block in BLOCKS}
 OUTPUT = {block.name: block.output for block in BLOCKS}
 SESSION = ["v3", "v2", "undo", "three", "failure"]
 RUNBOOKS = ["take-over", "give-back"]
-# Takes the place of the compiler: its build is the program under test.
+# A stand-in for the compiler, whose build result is the program under test.
 SWIFT = f"""#!/bin/sh
 mkdir -p .build/release
 ln -sf '{harness.OURS}' .build/release/etcd-swift

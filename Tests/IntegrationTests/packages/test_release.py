@@ -47,7 +47,8 @@ def make_release(directory, versions, **variables):
     require_tools(*(tool for tools in TOOLS.values() for tool in tools))
     # The program under test may have newer Swift packages than the recorded ones.
     tested = directory / "tested.txt"
-    tested.write_text("".join(url.replace("pkg:swift/", "https://").replace("@", " ") + "\n" for *_, url in libraries()))
+    tested.write_text("".join(url.replace("pkg:swift/", "https://").replace("@", " ") + "\n"
+                              for *_, url in libraries()))
     environment = debian_mirror.announcing(versions, directory) | {
         "ETCD_SWIFT_BINARY": harness.OURS, "PACKAGE_FAST": "1", "TESTED_VERSIONS": str(tested)} | variables
     return harness.run([harness.ROOT / "scripts/release.sh", directory / "release"], seconds=600,
@@ -192,7 +193,7 @@ def test_update_of_the_base_prevents_a_release(tmp_path):
     assert re.search(r"bash \S+ -> 99", refusal(tmp_path, debian_libraries() | {"bash": "99"}))
 
 
-def test_no_answer_about_updates_prevents_a_release(tmp_path):
+def test_failed_check_for_updates_prevents_a_release(tmp_path):
     assert "do not have these packages: libc6-dev" in refusal(tmp_path, {})
     sources = tmp_path / "absent.list"
     sources.write_text(debian_mirror.source(tmp_path / "absent"))

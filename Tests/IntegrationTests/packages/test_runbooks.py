@@ -1,6 +1,5 @@
-"""The runbooks of packaging/manual, carried out as they stand there: the commands of its marked
-blocks, on three machines with the addresses that it names, and a fourth one that comes and goes.
-Every test leaves the three healthy."""
+"""Runs the runbooks of packaging/manual as they are written. The commands of the marked blocks run on three machines
+with the manual's addresses, and on a temporary fourth machine. Every test leaves the three members healthy."""
 
 import base64
 import json
@@ -23,14 +22,14 @@ pytestmark = pytest.mark.skipif(
 
 CONF = test_packages.CONF
 DATA = test_packages.DATA
-FOUNDERS = "infra0=10.0.0.1 infra1=10.0.0.2 infra2=10.0.0.3"
-# What a test has to say so that a database is soon full; everything else is the manual's.
+INITIAL_MEMBERS = "infra0=10.0.0.1 infra1=10.0.0.2 infra2=10.0.0.3"
+# This quota fills the database quickly. All other settings are those of the manual.
 SMALL_QUOTA = 'ETCD_QUOTA_BACKEND_BYTES="8388608"'
-# A disk with room for one log segment of 64 MB and some database, because of a file that somebody
-# has forgotten; without it for all segments and the database, whoever of both is there first.
+# With a large forgotten file, this disk has room for one WAL segment of 64 MB and a small database. Without that file,
+# it has room for all segments and the database, whichever grows first.
 SMALL_DISK_MIB, FORGOTTEN_MIB = 576, 446
-# More than the reserved segment holds, in values of 1 MB.
-MOST_WRITES = 150
+# So many values of 1 MB exceed the preallocated segment.
+MAX_WRITES = 150
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +61,7 @@ def set_up(wire, deb):
 
 @pytest.fixture(scope="module")
 def machines(set_up):
-    """A cluster of three, formed as the manual says."""
+    """A cluster of three members, bootstrapped as the manual says."""
     three = [set_up(name) for name in ("infra0", "infra1", "infra2")]
     for each in three:
         each.do("install")
@@ -96,18 +95,18 @@ def served_certificate(machine):
 
 
 def everything(machine):
-    """All keys with what belongs to them, from the machine's own member."""
+    """Returns all keys with their values and metadata, from the machine's own member."""
     found = machine.ask(f"{only(machine)} etcdctl get --prefix '' --write-out=json")
     return {kv["key"]: kv for kv in json.loads(found).get("kvs", [])}
 
 
 def values(machine):
-    """The values of all keys, as the writes that a runbook must keep."""
+    """Returns the values of all keys, as the writes that a runbook must keep."""
     return {base64.b64decode(key): base64.b64decode(kv.get("value", "")) for key, kv in everything(machine).items()}
 
 
 def only(machine):
-    """Before etcdctl: to this machine's member."""
+    """Returns the variable that makes etcdctl connect only to this machine's member."""
     return f"ETCDCTL_ENDPOINTS=https://{machine.address}:2379"
 
 
@@ -117,7 +116,7 @@ class Writer:
     def __init__(self, machine):
         self.machine = machine
         machine.shell("rm -f writer.stop writer.kept; touch writer.kept")
-        # A value is its key's number; a request without an answer may have taken effect or not.
+        # A value is its key's number; a request without a response may have taken effect or not.
         loop = ENVIRONMENT + """n=0; while [ ! -e ~/writer.stop ]; do n=$((n + 1))
             ! etcdctl --command-timeout=3s put writer/$n $n >/dev/null 2>&1 ||
                 echo $n >> ~/writer.kept
@@ -173,7 +172,7 @@ def test_without_a_package(alone, tmp_path_factory):
 
 
 @pytest.mark.long
-def test_form_a_cluster(machines):
+def test_bootstrap_a_cluster(machines):
     assert "Hello world" in machines[0].do("check")
     for block in ("cluster-health", "cluster-members", "members-leader", "tls-required", "tls-inspect",
                   "security-check", "production-service", "production-fsync", "production-compaction",
@@ -186,7 +185,7 @@ def test_form_a_cluster(machines):
 def test_rotate_certificates(machines):
     writes = values(machines[0])
     before = [served_certificate(m) for m in machines]
-    # The authority is a new one too; both are trusted meanwhile, as the manual says.
+    # The CA is new, too. Both CAs are trusted during the rotation, as the manual says.
     machines[0].do("authority")
     machines[0].do("certificates")
     names = ("ca.crt", "peer-ca.crt")
@@ -215,15 +214,15 @@ def test_add_a_member(machines, set_up):
     writes = values(machines[0])
     fourth = set_up("infra3")
     fourth.do("install")
-    assert FOUNDERS in BLOCKS["certificates"]
-    machines[0].ask(BLOCKS["certificates"].replace(FOUNDERS, "infra3=10.0.0.4"))
+    assert INITIAL_MEMBERS in BLOCKS["certificates"]
+    machines[0].ask(BLOCKS["certificates"].replace(INITIAL_MEMBERS, "infra3=10.0.0.4"))
     copy_certificate(machines[0], fourth)
     fourth.do("configure")
     fourth.do("join")
     assert_cluster_recovered([*machines, fourth], writes)
     machines[0].do("members-added")
     assert everything(fourth) == everything(machines[0])
-    # It goes as it came: one of three again.
+    # Removes the new member, so that the cluster has three members again.
     attempts = machines[0].do("remove", about="infra3", patience=True, as_shown=False)
     documents.assert_shows("remove", attempts.splitlines()[-1])
     harness.eventually(lambda: "removed" in fourth.log(), 60, "the removed member says so")
@@ -286,7 +285,7 @@ def test_database_over_its_quota(machines):
     machines[0].do("defrag")
     writes[b"message"] = b"hello"
     assert_cluster_recovered(machines, writes)
-    # What follows is not about space.
+    # The following tests do not need the small quota.
     machines[0].ask("etcdctl del filler")
     for machine in machines:
         machine.shell(f"sed -i '/^{SMALL_QUOTA}$/d' {CONF}; systemctl restart etcd-swift")
@@ -304,7 +303,7 @@ def test_corruption_alarm(machines):
     found = machines[0].do("corrupt-find")
     assert "CORRUPT" in found
     hashes = {line.split(", ")[1] for line in found.splitlines() if line.startswith("https")}
-    assert len(hashes) == 1, "nothing is wrong with these three"
+    assert len(hashes) == 1, "the three members have no corruption"
     machines[0].do("corrupt-end")
     machines[0].ask("etcdctl put message 'Hello again'")
     assert_cluster_recovered(machines, {"message": "Hello again"})
@@ -323,10 +322,10 @@ def test_full_disk(machines):
         head -c {FORGOTTEN_MIB}M /dev/zero > {DATA}/forgotten.db
         systemctl start etcd-swift""")
     assert_cluster_recovered(machines, writes)
-    # What fails while leadership leaves the full member is not acknowledged, and no harm.
+    # A write may fail while leadership leaves the full member. It is not acknowledged, so nothing is lost.
     other.ask(f"""head -c 1000000 /dev/zero | tr '\\0' x > ~/value
         export {only(other)}
-        for n in $(seq {MOST_WRITES}); do etcdctl put filler < ~/value >/dev/null || :; done""")
+        for n in $(seq {MAX_WRITES}); do etcdctl put filler < ~/value >/dev/null || :; done""")
 
     def put(key):
         return full.attempt(ENVIRONMENT + f"{only(full)} etcdctl put {key} through-the-full")
@@ -334,7 +333,7 @@ def test_full_disk(machines):
     assert "disk is full" in full.log(200)
     other.ask(f"{only(other)} etcdctl put accepted beside-the-full")
     assert "before it was full" in full.ask(f"{only(full)} etcdctl get message --consistency=s")
-    # What the manual shows is what is in the way.
+    # The command of the manual shows the file that fills the disk.
     shown = full.do("full-disk")
     assert re.search(rf"100% {DATA}$", shown, re.M), shown
     outside = re.findall(rf"\t({DATA}/(?!member)\S+)$", shown, re.M)
@@ -342,11 +341,11 @@ def test_full_disk(machines):
     before = full.pid()
     full.shell(f"rm {outside[0]}")
     harness.eventually(lambda: put("accepted-later").returncode == 0, 60, "a write", pause=0.5)
-    assert full.pid() == before, "it has gone on by itself"
+    assert full.pid() == before, "the member has recovered without a restart"
     writes |= {b"accepted": b"beside-the-full", b"accepted-later": b"through-the-full"}
     assert_cluster_recovered(machines, writes)
     harness.eventually(lambda: everything(full) == everything(other), 60, "what it has missed")
-    # Back to the machine's own disk, without the history that no client needs.
+    # Moves the data back to the machine's own disk, without the history, which no client needs.
     other.ask("etcdctl del filler")
     full.shell(f"""systemctl stop etcd-swift
         mv {DATA}/member ~/aside
@@ -404,7 +403,7 @@ def test_lost_quorum(machines):
         lost.pull_the_plug()
         lost.shell(f"rm -rf {DATA}/member")
     alone = machines[0].attempt(ENVIRONMENT + "etcdctl --command-timeout=2s put unanswered 1")
-    assert alone.returncode != 0, "one of three decides nothing"
+    assert alone.returncode != 0, "one of three members has no quorum"
     assert f"{DATA} has no problems" in machines[0].do("recover-look")
     assert "is the only member of its cluster" in machines[0].do("recover")
     assert_cluster_recovered(machines[:1], writes)
@@ -414,6 +413,6 @@ def test_lost_quorum(machines):
         assert_cluster_recovered(machines[:number], writes)
     now = everything(machines[0])
     assert everything(machines[1]) == now and everything(machines[2]) == now
-    # What had no answer may have taken effect: the tool keeps it.
+    # The write without a response may have taken effect, because the tool keeps it.
     now.pop(base64.b64encode(b"unanswered").decode(), None)
     assert now == before

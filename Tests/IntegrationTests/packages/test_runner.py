@@ -13,7 +13,7 @@ import pytest
 
 import harness
 
-# Speaks the event stream of Swift Testing. What a test does is in its name.
+# A stand-in that prints the event stream of Swift Testing. The name of each test decides its result.
 SWIFT_TESTS = f"""#!{sys.executable}
 import json, os, re, sys
 def values(option): return [value for name, value in zip(sys.argv, sys.argv[1:]) if name == option]
@@ -129,7 +129,7 @@ def tree(tmp_path):
 def test_one_run_shows_all_failures(tree):
     tree.program("scripts/lint.sh", "exit 1")
     tree.program(".build/release/etcd-sim", """case $* in
-        *--damage*) echo 'etcd-sim --damage --seed 7: a write is lost'; echo '1 passed, 1 failed'; exit 1 ;;
+        *--corruption*) echo 'etcd-sim --corruption --seed 7: a write is lost'; echo '1 passed, 1 failed'; exit 1 ;;
         *--mutations*) kill -ILL $$ ;;
         esac""")
     tree.write("Tests/IntegrationTests/v2/test_failing.py", FAILING)
@@ -142,7 +142,7 @@ def test_one_run_shows_all_failures(tree):
     for command, reason in [
             ("scripts/lint.sh", "exit code 1"), (r"test --filter '^A\.Suite/fails\(\)'", "Expectation failed"),
             (r"test --filter '^A\.Suite/crashes\(\)'", "Index out of range"),
-            ("etcd-sim --damage --seed 7 --verbose", "a write is lost"),
+            ("etcd-sim --corruption --seed 7 --verbose", "a write is lost"),
             ("--mutations --seeds 150", "Illegal instruction"), (pytest_line, "it has failed"),
             ("test_failing.py::test_hangs", "Timeout"), ("test_typo.py", "test_matrix has no cases ['c']")]:
         assert any(line.endswith(command) and reason in text for line, text in failures.items()), summary
@@ -182,7 +182,7 @@ def test_without_root(tree):
 
 
 def test_default_run_installs_little_and_needs_no_release_build(tree):
-    # In two parts, because the runner searches the test files for this marker.
+    # The marker is split in two, because the runner searches the test files for it.
     tree.write("Tests/IntegrationTests/v2/test_chosen.py", "import os, pytest\n@pytest.mark." + """smoke
 def test_chosen(): assert os.environ["ETCD_SWIFT_BINARY"].endswith("/debug/etcd-swift")
 def test_other(): assert False""")
@@ -240,8 +240,8 @@ def test_run_without_results_or_with_lost_ones_fails(tree):
 
 
 def test_signal_ends_the_run_with_its_results(tree):
-    # Any thread may receive the signal of a process. Given the id of a thread, Linux prefers that
-    # one, so the signal goes to the thread that runs the simulator, which is the harder case.
+    # Any thread may receive the signal of a process. Given the ID of a thread, Linux prefers that one, so the signal
+    # goes to the thread that runs the simulator, which is the harder case.
     tree.program(".build/release/etcd-sim", """case $* in
         --workers*--mutations*) echo 'etcd-sim --seed 7: a write is lost'; exit 1 ;;
         *) kill $(ls /proc/$PPID/task | grep -vx $PPID); exec sleep 3000 ;;

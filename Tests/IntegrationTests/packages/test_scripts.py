@@ -19,7 +19,8 @@ def df(megabytes):
 
 
 def cat(available=64000, swap=0, limit="max"):
-    """Knows the memory of the machine in megabytes, and the limit of the parent of the process's cgroup."""
+    """Returns a stand-in for `cat` that reports the machine's memory in megabytes, and the limit of
+    the parent cgroup."""
     return f"""case $1 in
         /proc/meminfo) printf 'MemAvailable: {available * 1024} kB\\nSwapFree: {swap * 1024} kB\\n' ;;
         /proc/self/cgroup) echo 0::/parent/own ;;

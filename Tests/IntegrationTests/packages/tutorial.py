@@ -21,5 +21,5 @@ BLOCKS = [Block(*match) for match in
 NAMED = {block.mark: block.text for block in BLOCKS if block.kind != "text"}
 # The first column of the table of errors.
 ERRORS = re.findall(r"(?m)^\| `([^`]+)` \|", TEXT)
-# What the tarball's reader repeats in each terminal.
+# The command that a user of the tarball repeats in each terminal.
 PATH = re.search(r"(?m)^export PATH=.*\n", NAMED["tarball"])[0]

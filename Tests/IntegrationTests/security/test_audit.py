@@ -1,5 +1,5 @@
-"""The audit log and the rate limits, which etcd does not have: who asked for what, and whoever asks
-for too much is told so. No value, password or token is ever noted."""
+"""The audit log and the rate limits, which etcd does not have. The audit log records who sent which request, but never
+a value, a password or a token. A client that exceeds a rate limit gets an error."""
 
 import functools
 import json
@@ -33,8 +33,8 @@ def records(path):
     return [json.loads(line) for line in path.read_text().split("\n")[:-1]]
 
 
-def noted(path, **wanted):
-    """The first record with these fields; written in the background."""
+def await_record(path, **wanted):
+    """Waits for the first record with these fields, and returns it. The member writes records in the background."""
     return harness.eventually(
         lambda: next((r for r in records(path)
                       if all(r.get(name) == value for name, value in wanted.items())), None),
@@ -42,7 +42,7 @@ def noted(path, **wanted):
 
 
 @pytest.mark.smoke
-def test_requests_are_noted_without_values(audited):
+def test_requests_are_recorded_without_values(audited):
     member, path = audited
     assert os.stat(path).st_mode & 0o777 == 0o600
     with Client(member.client) as client:
@@ -60,18 +60,18 @@ def test_requests_are_noted_without_values(audited):
                           body=b"value=secret-value").status == 201
     assert member.request("GET", "/v2/keys/none").status == 404
 
-    put = noted(path, method="/etcdserverpb.KV/Put", api="grpc")
+    put = await_record(path, method="/etcdserverpb.KV/Put", api="grpc")
     assert put["keys"] == [{"key": "one"}] and put["verdict"] == "OK" and put["user"] == ""
     assert put["remote"].startswith("127.0.0.1:")
-    assert noted(path, method="/etcdserverpb.KV/Txn")["keys"] == [{"key": "two"}, {"key": "three"}]
-    assert noted(path, method="/etcdserverpb.KV/Range")["keys"] == [{"key": "one", "range_end": "p"}]
-    noted(path, method="/etcdserverpb.Watch/Watch",
-          keys=[{"key": "watched/", "range_end": "watched0"}], verdict="OK")
-    noted(path, method="/etcdserverpb.Auth/AuthEnable", verdict="FailedPrecondition")
-    noted(path, method="/etcdserverpb.KV/Put", api="gateway", keys=[{"key": "four"}])
-    noted(path, method="PUT /v2/keys/five", api="v2", keys=[{"key": "/five"}], verdict="201")
-    noted(path, method="GET /v2/keys/none", verdict="404")
-    noted(path, method="/etcdserverpb.Auth/UserAdd")
+    assert await_record(path, method="/etcdserverpb.KV/Txn")["keys"] == [{"key": "two"}, {"key": "three"}]
+    assert await_record(path, method="/etcdserverpb.KV/Range")["keys"] == [{"key": "one", "range_end": "p"}]
+    await_record(path, method="/etcdserverpb.Watch/Watch",
+                 keys=[{"key": "watched/", "range_end": "watched0"}], verdict="OK")
+    await_record(path, method="/etcdserverpb.Auth/AuthEnable", verdict="FailedPrecondition")
+    await_record(path, method="/etcdserverpb.KV/Put", api="gateway", keys=[{"key": "four"}])
+    await_record(path, method="PUT /v2/keys/five", api="v2", keys=[{"key": "/five"}], verdict="201")
+    await_record(path, method="GET /v2/keys/none", verdict="404")
+    await_record(path, method="/etcdserverpb.Auth/UserAdd")
     for text in (path.read_text(), member.log()):
         assert not any(secret in text for secret in SECRETS)
 
@@ -91,7 +91,7 @@ def test_denials_name_the_user(tmp_path):
             token = client.call("Authenticate", name="bob", password="secret-password").token
             assert client.call("Put", {"key": "mine"}, metadata=[("token", token)]
                                ).code == "PERMISSION_DENIED"
-        record = noted(path, method="/etcdserverpb.KV/Put")
+        record = await_record(path, method="/etcdserverpb.KV/Put")
         assert record["user"] == "bob" and record["verdict"] == "PermissionDenied"
         assert record["keys"] == [{"key": "mine"}]
         assert {r["verdict"] for r in records(path)} == {"PermissionDenied"}
@@ -104,16 +104,16 @@ def test_the_file_can_be_rotated(audited):
     member, path = audited
     with Client(member.client) as client:
         client.put("before")
-        noted(path, keys=[{"key": "before"}])
+        await_record(path, keys=[{"key": "before"}])
         path.rename(path.with_suffix(".1"))
         member.signal(signal.SIGHUP)
         harness.eventually(path.exists, 20, "a new file")
         client.put("after")
-        noted(path, keys=[{"key": "after"}])
+        await_record(path, keys=[{"key": "after"}])
     assert not any(r.get("keys") == [{"key": "after"}] for r in records(path.with_suffix(".1")))
 
 
-def test_a_log_that_cannot_be_opened_stops_the_start():
+def test_an_audit_log_that_cannot_be_opened_fails_the_startup():
     member = harness.Member("nolog", flags=["--audit-log", "/nowhere/audit"])
     try:
         member.start()
@@ -134,7 +134,7 @@ def test_too_many_requests_are_refused():
             refused = [answer for answer in codes if not answer.ok]
             assert refused and {a.code for a in refused} == {"RESOURCE_EXHAUSTED"}
             assert {a.message for a in refused} == {"etcdserver: too many requests"}
-            # What was refused has not happened.
+            # The rejected requests have had no effect.
             harness.eventually(lambda: client.call("Range", key="/jobs/0").ok, 20, "a free place")
             wait = harness.eventually(
                 lambda: (a := client.call("Range", key="/jobs/", range_end="/jobs0",
@@ -150,7 +150,7 @@ def test_too_many_requests_are_refused():
 
 
 @pytest.mark.parametrize("limit", ["/jobs/", "/jobs/=", "/jobs/=0", "=5", "/jobs/=4294967296"])
-def test_wrong_limits_are_named(limit):
+def test_invalid_limits_are_reported(limit):
     member = harness.Member("wrong", flags=["--rate-limit-per-prefix", limit])
     try:
         member.start()
@@ -160,29 +160,29 @@ def test_wrong_limits_are_named(limit):
         member.close()
 
 
-def test_requests_whose_client_goes_away_are_noted(audited):
+def test_requests_whose_client_disconnects_are_recorded(audited):
     member, path = audited
     with rawhttp.Wire(member.address) as wire:
         wire.send(b"GET /v2/keys/later?wait=true HTTP/1.1\r\nHost: x\r\n\r\n")
-        # It waits once the head of the answer is there.
-        noted(path, method="GET /v2/keys/later", verdict="200")
+        # The watch is recorded once its response headers are sent, while it still waits.
+        await_record(path, method="GET /v2/keys/later", verdict="200")
     with rawhttp.Wire(member.address) as wire:
         wire.send(b"PUT /v2/keys/left?value=1 HTTP/1.1\r\nHost: x\r\n\r\n")
-    noted(path, method="PUT /v2/keys/left")
+    await_record(path, method="PUT /v2/keys/left")
 
 
 # MARK: evasion
 
 RECORD_BYTES_MAX = 32 * 1024
 TXN = "/etcdserverpb.KV/Txn"
-LOGIN = "/etcdserverpb.Auth/Authenticate"
+AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
 
 
-def all_noted(member, path):
-    """All records of the requests that have ended."""
+def all_records(member, path):
+    """Returns all records of the requests that have ended."""
     mark = f"/mark-{os.urandom(4).hex()}"
     member.get(mark)
-    noted(path, keys=[{"key": mark}])
+    await_record(path, keys=[{"key": mark}])
     return records(path)
 
 
@@ -217,9 +217,9 @@ def test_transactions_name_the_keys_that_they_write(audited):
                                    for a in range(60)])
 
     def record(response):
-        return noted(path, method=TXN, revision=str(response.header.revision), verdict="OK")
+        return await_record(path, method=TXN, revision=str(response.header.revision), verdict="OK")
     assert record(padded)["keys"] == [{"key": "written"}]
-    second = noted(path, method=TXN, branch="failure", revision=str(nested.header.revision))
+    second = await_record(path, method=TXN, branch="failure", revision=str(nested.header.revision))
     assert second["keys"] == [{"key": "deleted"}]
     assert second["read_keys"] == [{"key": "read"}, {"key": "absent"}]
     keys = record(crowded)["keys"]
@@ -228,7 +228,7 @@ def test_transactions_name_the_keys_that_they_write(audited):
     assert max(map(len, path.read_bytes().split(b"\n"))) < RECORD_BYTES_MAX
 
 
-def test_odd_bytes_keep_keys_apart(audited):
+def test_keys_with_unusual_bytes_stay_distinct(audited):
     member, path = audited
     shown = {b"a\xff": "a\\xff", b"a\xfe": "a\\xfe", b"a\\xff": "a\\\\xff",
              b'"}\n{"user":"x': '"}\n{"user":"x', "键\u2028\0".encode(): "键\u2028\0"}
@@ -236,9 +236,9 @@ def test_odd_bytes_keep_keys_apart(audited):
         for key in shown:
             client.put(key)
     for text in shown.values():
-        noted(path, keys=[{"key": text}])
+        await_record(path, keys=[{"key": text}])
     assert member.request("PUT", "/%762/keys/%ff%0a?value=1").status == 201
-    noted(path, api="v2", keys=[{"key": "/\\xff\n"}], verdict="201")
+    await_record(path, api="v2", keys=[{"key": "/\\xff\n"}], verdict="201")
 
 
 def test_records_name_their_objects(audited):
@@ -246,9 +246,9 @@ def test_records_name_their_objects(audited):
     peer = f"http://127.0.0.1:{harness.free_port()}"
     with Client(member.client) as client:
         lease = client.call("LeaseGrant", TTL=100).ID
-        with client.stream("LeaseKeepAlive", {"ID": lease}) as renewals:
-            renewals.next()
-            noted(path, method="/etcdserverpb.Lease/LeaseKeepAlive", lease=f"{lease:x}")
+        with client.stream("LeaseKeepAlive", {"ID": lease}) as keep_alives:
+            keep_alives.next()
+            await_record(path, method="/etcdserverpb.Lease/LeaseKeepAlive", lease=f"{lease:x}")
         client.call("LeaseRevoke", ID=lease)
         client.call("UserAdd", name="alice", password="secret-password")
         client.call("RoleAdd", name="staff")
@@ -261,22 +261,22 @@ def test_records_name_their_objects(audited):
                    json_body={"user": "carol", "password": "secret-password", "roles": ["root"]})
     member.request("GET", "/console/status")
     for method in ("LeaseGrant", "LeaseRevoke"):
-        noted(path, method=f"/etcdserverpb.Lease/{method}", lease=f"{lease:x}")
-    noted(path, method="/etcdserverpb.Auth/UserAdd", target_user="alice")
-    noted(path, method="/etcdserverpb.Auth/UserGrantRole", target_user="alice", role="staff")
-    noted(path, role="staff", permission="WRITE", keys=[{"key": "k"}])
-    noted(path, method="/etcdserverpb.Cluster/MemberAdd", member=f"{learner:x}", peer_urls=peer)
-    noted(path, method="/etcdserverpb.Cluster/MemberRemove", member=f"{learner:x}")
-    noted(path, method="POST /v2/keys/queue", keys=[{"key": queued["node"]["key"]}])
-    assert '"root"' in noted(path, api="v2", target_user="carol")["change"]
-    noted(path, api="console", method="GET /console/status", verdict="200")
-    found = all_noted(member, path)
+        await_record(path, method=f"/etcdserverpb.Lease/{method}", lease=f"{lease:x}")
+    await_record(path, method="/etcdserverpb.Auth/UserAdd", target_user="alice")
+    await_record(path, method="/etcdserverpb.Auth/UserGrantRole", target_user="alice", role="staff")
+    await_record(path, role="staff", permission="WRITE", keys=[{"key": "k"}])
+    await_record(path, method="/etcdserverpb.Cluster/MemberAdd", member=f"{learner:x}", peer_urls=peer)
+    await_record(path, method="/etcdserverpb.Cluster/MemberRemove", member=f"{learner:x}")
+    await_record(path, method="POST /v2/keys/queue", keys=[{"key": queued["node"]["key"]}])
+    assert '"root"' in await_record(path, api="v2", target_user="carol")["change"]
+    await_record(path, api="console", method="GET /console/status", verdict="200")
+    found = all_records(member, path)
     assert len([r for r in found if r["method"].endswith("LeaseKeepAlive")]) == 1
     assert not any(secret in path.read_text() for secret in SECRETS)
 
 
 def test_every_request_has_one_record(audited):
-    """Even if it never reaches its service."""
+    """A request has a record even if it never reaches its service."""
     member, path = audited
 
     def post(body, target="/v3/kv/put"):
@@ -316,14 +316,14 @@ def test_every_request_has_one_record(audited):
             (lambda: with_half_a_body(100), "v2", "incomplete"),
         ]
         for number, (request, api, verdict) in enumerate(requests):
-            before = len(all_noted(member, path))
+            before = len(all_records(member, path))
             request()
             harness.eventually(lambda: len(records(path)) > before, 20, f"record {number}")
-            added = all_noted(member, path)[before:-1]
+            added = all_records(member, path)[before:-1]
             assert [(r["api"], r["verdict"]) for r in added] == [(api, verdict)], number
 
 
-def test_calls_that_last_are_recorded_while_they_do(audited):
+def test_long_calls_are_recorded_while_they_run(audited):
     member, path = audited
     with Client(member.client) as client:
         leases = [client.call("LeaseGrant", TTL=100).ID for _ in range(2)]
@@ -331,10 +331,10 @@ def test_calls_that_last_are_recorded_while_they_do(audited):
         waiting = threading.Thread(
             target=lambda: client.call("Campaign", name="chair", lease=leases[1]))
         waiting.start()
-        noted(path, verdict="Waiting", keys=[{"key": f"chair/{leases[1]:x}"}])
+        await_record(path, verdict="Waiting", keys=[{"key": f"chair/{leases[1]:x}"}])
         with client.stream("Observe", {"name": "chair"}) as observation:
             observation.next()
-            noted(path, method="/v3electionpb.Election/Observe", keys=[{"key": "chair"}])
+            await_record(path, method="/v3electionpb.Election/Observe", keys=[{"key": "chair"}])
         client.call("LeaseRevoke", ID=leases[0])
         waiting.join()
 
@@ -350,7 +350,7 @@ def test_a_write_whose_client_left_has_its_result(tmp_path):
                                    failure=[op_put("not-written")])
             follower.resume()
             assert response.code == "DEADLINE_EXCEEDED"
-            record = noted(path, method=TXN)
+            record = await_record(path, method=TXN)
             assert (record["verdict"], record["keys"]) == ("OK", [{"key": "written"}])
             assert record["revision"] == str(client.get("written").kvs[0].mod_revision)
 
@@ -368,13 +368,13 @@ def test_denied_requests_are_small_and_name_the_user(guarded):
     basic = [("Authorization", "Basic " + b64("root:secret-value"))]
     member.request("PUT", "/v2/keys/" + "%01" * 100_000, headers=basic)
     member.request("GET", "/console/status")
-    noted(path, method="/etcdserverpb.KV/Put", user="", verdict="InvalidArgument")
-    noted(path, method=LOGIN, api="grpc", user="bob")
-    noted(path, method=LOGIN, api="gateway", user="mallory")
-    noted(path, method="/v3lockpb.Lock/Lock", keys=[{"key": "door"}])
-    noted(path, method="/v3electionpb.Election/Observe")
-    noted(path, api="v2", user="root", verdict="401")
-    noted(path, api="console", verdict="401")
+    await_record(path, method="/etcdserverpb.KV/Put", user="", verdict="InvalidArgument")
+    await_record(path, method=AUTHENTICATE, api="grpc", user="bob")
+    await_record(path, method=AUTHENTICATE, api="gateway", user="mallory")
+    await_record(path, method="/v3lockpb.Lock/Lock", keys=[{"key": "door"}])
+    await_record(path, method="/v3electionpb.Election/Observe")
+    await_record(path, api="v2", user="root", verdict="401")
+    await_record(path, api="console", verdict="401")
     lines = path.read_bytes().splitlines()
     assert len(lines) == 9 and max(map(len, lines)) < 4096
     assert not any(secret in path.read_text() for secret in SECRETS)
@@ -393,11 +393,11 @@ def test_a_rejected_call_cannot_be_hidden_by_cancelling_it(tmp_path):
             assert client.call("AuthEnable").ok
             follower.pause()
             assert client.call("Put", key="probed", timeout=1).code == "DEADLINE_EXCEEDED"
-            noted(path, keys=[{"key": "probed"}], verdict="InvalidArgument")
+            await_record(path, keys=[{"key": "probed"}], verdict="InvalidArgument")
             follower.resume()
 
 
-def test_requests_of_foreign_pages_are_recorded(guarded):
+def test_cross_origin_requests_are_recorded(guarded):
     member, _, path = guarded
     origin = "http://evil.example"
     assert member.request("POST", "/v3/kv/put", headers=[("Origin", origin)], body=b"{}").status == 403
@@ -406,14 +406,14 @@ def test_requests_of_foreign_pages_are_recorded(guarded):
         wire.headers(1, v3_wire.grpc_headers(TXN, origin=origin), end=True)
         wire.finish(1)
     for method in ("POST /v3/kv/put", "GET /v2/keys/k", f"POST {TXN}"):
-        noted(path, method=method, origin=origin, verdict="403")
+        await_record(path, method=method, origin=origin, verdict="403")
     assert len(records(path)) == 3
 
 
 def test_a_claimed_name_is_not_taken_for_the_user(audited):
     member, path = audited
     member.request("PUT", "/v2/keys/a?value=1", headers=[("Authorization", "Basic " + b64("al:x"))])
-    assert noted(path, method="PUT /v2/keys/a")["user"] == ""
+    assert await_record(path, method="PUT /v2/keys/a")["user"] == ""
 
 
 def test_no_write_is_executed_without_a_record(tmp_path):
@@ -452,7 +452,7 @@ def metric(member, name):
                       .splitlines() if line.startswith(f"etcd_swift_audit_{name} ")))
 
 
-def logged_in(member, name):
+def authenticated(member, name):
     client = Client(member.client)
     token = client.call("Authenticate", name=name, password="secret-password").token
     client.call = functools.partial(client.call, metadata=[("token", token)])
@@ -463,28 +463,28 @@ def test_a_flood_without_credentials_is_summarized(tmp_path, closing):
     path = tmp_path / "audit"
     member = closing(harness.single(flags=["--audit-log", str(path), "--bcrypt-cost", "4",
                                            "--enable-v2"]))
-    with Client(member.client) as stranger:
-        stranger.call("UserAdd", name="root", password="secret-password")
-        stranger.call("UserGrantRole", user="root", role="root")
-        assert stranger.call("AuthEnable").ok
+    with Client(member.client) as anonymous:
+        anonymous.call("UserAdd", name="root", password="secret-password")
+        anonymous.call("UserGrantRole", user="root", role="root")
+        assert anonymous.call("AuthEnable").ok
         flood = [op_get(b"\x01" * 60) for _ in range(21)]
         for _ in range(800):
-            assert not stranger.call("Txn", success=flood).ok
+            assert not anonymous.call("Txn", success=flood).ok
         assert metric(member, "records_summarized_total") > 0
         # Neither a claimed name nor an error other than a denial evades the budget.
         before = metric(member, "records_summarized_total")
-        assert not stranger.call("Authenticate", name="root", password="wrong").ok
+        assert not anonymous.call("Authenticate", name="root", password="wrong").ok
         assert member.request("POST", "/v3/none", body=b"{}").status == 404
         assert member.request("POST", "/v3/kv/put", body=b"{").status == 400
         harness.eventually(lambda: metric(member, "records_summarized_total") == before + 3, 20,
                            "three more")
-    with logged_in(member, "root") as root:
+    with authenticated(member, "root") as root:
         assert root.call("Put", key="by-root").ok
     assert member.put("/by-guest", "1").status == 201
     assert member.terminate() == 0
-    noted(path, method=LOGIN, user="root", verdict="OK")
-    noted(path, keys=[{"key": "by-root"}], user="root", verdict="OK")
-    noted(path, keys=[{"key": "/by-guest"}], verdict="201")
+    await_record(path, method=AUTHENTICATE, user="root", verdict="OK")
+    await_record(path, keys=[{"key": "by-root"}], user="root", verdict="OK")
+    await_record(path, keys=[{"key": "/by-guest"}], verdict="201")
     found = records(path)
     assert sum(r.get("summarized", 0) + (r.get("method") == TXN) for r in found) == 803
     assert found[-1]["remotes"] == {"127.0.0.1": found[-1]["summarized"]}
@@ -508,12 +508,12 @@ def test_a_full_disk_is_reported_and_stops_no_request(tmp_path, closing):
     path.unlink()
     member.process.send_signal(signal.SIGHUP)
     harness.eventually(lambda: metric(member, "log_writable") == 1, 20, "the recovery")
-    noted(path, lost=metric(member, "records_lost_total"))
+    await_record(path, lost=metric(member, "records_lost_total"))
 
 
 def test_a_denied_transaction_lists_the_denied_keys_first(guarded):
     member, _, path = guarded
-    with logged_in(member, "root") as root:
+    with authenticated(member, "root") as root:
         root.call("RoleAdd", name="bob")
         root.call("RoleGrantPermission", name="bob",
                   perm={"permType": "READWRITE", "key": b"/b/", "range_end": b"/b0"})
@@ -525,7 +525,7 @@ def test_a_denied_transaction_lists_the_denied_keys_first(guarded):
         ("read_keys", "/get", {"success": padding + [op_get("/get")]}),
         ("read_keys", "/if", {"success": padding, "compare": [when("/if", version=1)]}),
     ]
-    with logged_in(member, "bob") as bob:
+    with authenticated(member, "bob") as bob:
         for number, (field, key, request) in enumerate(cases):
             assert bob.call("Txn", **request).code == "PERMISSION_DENIED"
             harness.eventually(lambda: len(records(path)) > number, 20, "the record")

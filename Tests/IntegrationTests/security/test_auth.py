@@ -1,6 +1,6 @@
-"""Users, roles, passwords and tokens: the same verdict and the same words as etcd 3.4 (v2 API) and
-etcd 3.5 (v3 API) for every caller and request, with both releases of etcdctl and with Python
-programs, in clusters of members of both origins, and on members that come later."""
+"""Users, roles, passwords and tokens. Every caller and request gets the same result and message as
+from etcd 3.4 (v2 API) and etcd 3.5 (v3 API). The tests use both releases of etcdctl, Python
+clients, mixed clusters, and members that join later."""
 
 import base64
 import concurrent.futures
@@ -30,10 +30,10 @@ pytestmark = pytest.mark.release("3.5")
 need34 = pytest.mark.skipif(not v3_reference.HAVE34, reason=v3_reference.WHY34)
 need35 = pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)
 
-# Cheap hashes: these tests log in often.
+# The hashes are cheap, because these tests authenticate often.
 CHEAP = ["--bcrypt-cost", "4"]
 
-# Where 3.5.1 is weaker than ours on purpose, with the reason.
+# The requests for which we differ from etcd 3.5.1 on purpose, each with its reason.
 TRANSLATED = "3.5.1 does not translate the refusal of these"
 OPEN = "3.5.1 lets anybody do this; later releases and ours do not"
 KNOWN = {
@@ -41,28 +41,28 @@ KNOWN = {
     "Compact": OPEN, "Downgrade": OPEN,
     "Alarm {'action'": OPEN,
     "LeaseLeases": OPEN,
-    "RoleGet {'role': 'root'}": "3.5.1 keeps silent about the permissions of root",
+    "RoleGet {'role': 'root'}": "3.5.1 does not list the permissions of root",
     "Range {'key': 'l', 'range_end': 'k'}":
         "for a range of no key 3.5.1 decides by the shape of its tree of permissions",
 }
 
 
-# The same for callers that have not logged in.
-STRANGERS = ("nobody", "wrong", "stale")
-KNOWN_OF_STRANGERS = ("LeaseGrant", "LeaseTimeToLive", "LeaseRevoke {'ID': 98}", "MemberList",
-                      "Status", "Alarm")
+# The callers without valid credentials, and the further requests that differ for them.
+UNAUTHENTICATED_CALLERS = ("nobody", "wrong", "stale")
+KNOWN_IF_UNAUTHENTICATED = ("LeaseGrant", "LeaseTimeToLive", "LeaseRevoke {'ID': 98}", "MemberList",
+                            "Status", "Alarm")
 
 
 def known(caller, case):
     return any(str(case).startswith(start) for start in KNOWN) or (
-        caller in STRANGERS and str(case).startswith(KNOWN_OF_STRANGERS))
+        caller in UNAUTHENTICATED_CALLERS and str(case).startswith(KNOWN_IF_UNAUTHENTICATED))
 
 
 # MARK: v3, request by request
 
 
 class Callers:
-    """Tokens of every user, on each of a pair."""
+    """The tokens of every user, on both members of a pair."""
 
     def __init__(self, pair):
         self.pair = pair
@@ -78,7 +78,7 @@ class Callers:
         return (("token", token),) if token else ()
 
     def ask(self, caller, case):
-        """The lines that differ."""
+        """Sends a request to both members, and returns the differences."""
         return v3_compare.difference(case, *(
             self.pair.call(member, dataclasses.replace(case, metadata=self.metadata(member, caller)))
             for member in self.pair.members))
@@ -113,7 +113,7 @@ def test_v3_permissions():
 
 @need35
 def test_v3_stricter_than_the_reference():
-    """What 3.5.1 forgets to look at, ours looks at as later releases do."""
+    """Our member makes the permission checks that etcd 3.5.1 omits and later releases make."""
     with Twins(CHEAP) as pair:
         for case in v3.SETUP:
             for member in pair.members:
@@ -150,7 +150,7 @@ def test_v3_stricter_than_the_reference():
 
 @need35
 def test_v3_watches():
-    """A watch on keys that one may not read is refused when it is created; the stream goes on."""
+    """A watch without read permission is rejected when it is created, and its stream stays open."""
     ranges = [{"key": "k1"}, {"key": "k", "range_end": "m"}, {"key": "k", "range_end": "n"},
               {"key": "z"}, {"key": "p"}]
 
@@ -183,7 +183,7 @@ def test_v3_watches():
 
 
 def test_v3_hostile_names(start):
-    """Names that the database cannot keep, keys of any length, many logins that fail."""
+    """Sends names that the database cannot store, keys of any length, and many wrong credentials."""
     member = start(flags=CHEAP)
     client = Client(member.client)
     longest = "n" * 32768
@@ -226,7 +226,7 @@ def header_of(caller):
     }.get(caller, [])
 
 
-# Raft's position differs by what each writes on its own.
+# The Raft index differs, because each program writes entries of its own.
 V2_HEADERS = ("content-type", "allow", "x-etcd-cluster-id", "x-etcd-index", "location")
 
 
@@ -251,7 +251,7 @@ def v2_answer(member, row, caller="nobody"):
 
 
 def ordered(body):
-    """The answer with the nodes of every directory sorted, whose order etcd leaves open."""
+    """Returns the response with the nodes of every directory sorted, because etcd does not define their order."""
     try:
         answer = json.loads(body)
     except ValueError:
@@ -297,7 +297,7 @@ def test_v2_users_and_permissions(callers):
 
 
 def test_v2_changes_at_the_same_time(start):
-    """Nothing that two administrators change at once gets lost, which etcd does not promise."""
+    """Concurrent changes by two administrators are never lost. etcd does not promise this."""
     member = start()
     assert v2_answer(member, v2.user("u", password="p"))[0] == 201
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
@@ -510,7 +510,7 @@ def enable_v3(client):
 
 
 def check_v3(client, token):
-    """The verdicts of one member, whoever made the token."""
+    """Checks what one member permits, whichever member has issued the token."""
     mine = (("token", token),)
     assert client.call("Put", key="k", value="1", metadata=mine).ok
     assert client.call("Range", key="k", metadata=mine).count == 1
@@ -521,8 +521,8 @@ def check_v3(client, token):
 
 @need35
 def test_mixed_cluster_v3():
-    """Users made and switched on through etcd hold for us and the other way round; a token of any
-    member is good on every member."""
+    """Users that are created and enabled through etcd apply to our members, and the other way round. A token of any
+    member is valid on every member."""
     with harness.Cluster(3, [ETCD35, harness.OURS, harness.OURS], flags=CHEAP) as cluster:
         clients = [Client(member.client) for member in cluster.members]
         enable_v3(clients[0])
@@ -537,7 +537,7 @@ def test_mixed_cluster_v3():
             assert not client.call("Authenticate", name="u", password="p").ok
         revisions = {client.call("AuthStatus", metadata=root).authRevision for client in clients}
         assert len(revisions) == 1
-        # A lease with keys ends although nobody is logged in.
+        # A lease with keys expires although no user authenticates that deletion.
         lease = clients[1].call("LeaseGrant", TTL=5, metadata=root).ID
         assert clients[1].call("Put", key="leased", lease=lease, metadata=root).ok
         harness.eventually(
@@ -580,8 +580,7 @@ def test_mixed_cluster_v2():
 
 
 def test_new_member_and_restart():
-    """Users and roles of both APIs come with a snapshot, behind which the log is cut, and outlive a
-    restart."""
+    """The users and roles of both APIs arrive in a snapshot after the Raft log is compacted, and survive a restart."""
     flags = [*CHEAP, "--snapshot-count", "20", "--experimental-snapshot-catchup-entries", "5"]
     with harness.Cluster(1, flags=flags) as cluster:
         first = cluster.members[0]
@@ -591,7 +590,7 @@ def test_new_member_and_restart():
         root = (("token", client.call("Authenticate", name="root", password="p").token),)
         for _ in range(60):
             assert client.call("Put", key="k", value="0", metadata=root).ok
-        # While v3 users are in force and v2 users are not, it takes the root of v3.
+        # While only v3 authentication is enabled, these requests need the v3 user root.
         by_token = [("Authorization", root[0][1])]
         for path, body in (("/v2/members", {"peerURLs": ["http://h:1"]}), ("/v2/auth/enable", {})):
             method = "POST" if path == "/v2/members" else "PUT"
@@ -602,7 +601,7 @@ def test_new_member_and_restart():
 
         def check(target, calls):
             token = harness.eventually(
-                lambda: calls.call("Authenticate", name="u", password="p").token, 20, "a login")
+                lambda: calls.call("Authenticate", name="u", password="p").token, 20, "authentication")
             check_v3(calls, token)
             assert v2_answer(target, ("GET", "/v2/auth/users"))[0] == 401
             assert v2_answer(target, ("GET", "/v2/auth/users"), "root")[0] == 200
@@ -626,7 +625,7 @@ def test_new_member_and_restart():
 
 
 def make_keys(directory, method):
-    """Paths of a private and a public key; HS methods have a secret alone."""
+    """Returns the paths of a private and a public key. The HS methods have only a secret."""
     secret, public = os.path.join(directory, "key.pem"), os.path.join(directory, "key.pub")
     if method.startswith("HS"):
         with open(secret, "w") as file:
@@ -652,7 +651,7 @@ def jwt(method, secret, public):
 @need35
 @pytest.mark.parametrize("method", ["RS256", "PS384", "ES384", "HS512"])
 def test_signed_tokens_with_the_reference(method, tmp_path):
-    """A token of etcd is good for us and one of ours for etcd, until the rules change."""
+    """etcd and our member accept each other's tokens, until the users or roles change."""
     secret, public = make_keys(str(tmp_path), method)
     with Twins([*CHEAP, *jwt(method, secret, public)]) as pair:
         ours = pair.clients[pair.ours]
@@ -675,7 +674,7 @@ def test_signed_tokens_with_the_reference(method, tmp_path):
             answers = [client.call("Range", key="k", metadata=(("token", token),))
                        for token in tokens]
             for answer in answers:
-                # 3.5.1 does not translate this one.
+                # etcd 3.5.1 does not translate this error.
                 assert (answer.code, answer.message) in [
                     ("INVALID_ARGUMENT", "etcdserver: revision of auth store is old"),
                     ("UNKNOWN", "auth: revision in header is old")][:1 if client is ours else 2]
@@ -684,8 +683,8 @@ def test_signed_tokens_with_the_reference(method, tmp_path):
             assert answer.code == "UNAUTHENTICATED"
 
 
-def test_signed_tokens_by_themselves(start, tmp_path):
-    """EdDSA, which 3.5.1 has not; a member that has only the public key; a restart."""
+def test_signed_tokens_without_the_reference(start, tmp_path):
+    """Covers EdDSA, which etcd 3.5.1 lacks, a member that has only the public key, and a restart."""
     secret, public = make_keys(str(tmp_path), "EdDSA")
     member = start(flags=[*CHEAP, *jwt("EdDSA", secret, public)])
     client = Client(member.client)

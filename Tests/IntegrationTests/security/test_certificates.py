@@ -1,5 +1,5 @@
-"""Certificates of every kind, shown to every port and by every dialled member: accepted when etcd
-accepted them (EtcdNetTests/testdata/record.py)."""
+"""Certificates of every kind are presented to every port, and by peers that a member dials. A certificate must be
+accepted exactly if etcd accepted it (EtcdNetTests/testdata/record.py)."""
 
 import json
 
@@ -10,7 +10,7 @@ from certificate_verdicts import RECORDED, Shown
 STRICTER = {"key P-224", "UTCTime without seconds", "version 1 with extensions"}
 
 
-def test_same_verdicts(closing, tmp_path):
+def test_same_certificates_are_accepted(closing, tmp_path):
     table = json.loads(RECORDED.read_text())
     cases = table["cases"]
     shown = closing(Shown(table, harness.OURS, tmp_path))
@@ -21,7 +21,7 @@ def test_same_verdicts(closing, tmp_path):
              if verdict != cases[title][side] and (side != "dialled" or title in known)
              and (verdict or title not in STRICTER)]
     assert not wrong
-    # Who holds the key of a certificate that is trusted itself cannot sign one for root.
+    # The holder of a pinned certificate cannot use its key to sign a certificate for root.
     for side in ("client", "peer"):
         assert found["pinned certificate that signs itself, CA:FALSE"][side]
         assert not found["signed by a pinned certificate that signs itself, CA:FALSE"][side]

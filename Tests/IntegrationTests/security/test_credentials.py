@@ -1,5 +1,5 @@
-"""Credentials over their life: empty and hashed passwords, the cost of a request without
-permission, and the end of tokens and open streams after a revocation."""
+"""The lifecycle of credentials: empty and hashed passwords, the cost of a request without permission, and the end of
+tokens and open streams after a revocation."""
 
 import base64
 import concurrent.futures
@@ -26,7 +26,7 @@ INVALID = "etcdserver: invalid auth token"
 DENIED = "etcdserver: permission denied"
 
 
-def login(client, name, password="p"):
+def authenticate(client, name, password="p"):
     return (("token", done(client.call("Authenticate", name=name, password=password)).token),)
 
 
@@ -35,7 +35,7 @@ def accepts(client, name, password):
 
 
 def as_root(client, method, **fields):
-    return done(client.call(method, fields, metadata=login(client, "root")))
+    return done(client.call(method, fields, metadata=authenticate(client, "root")))
 
 
 def begin(client, method, fields, metadata=()):
@@ -77,7 +77,7 @@ def test_password_change_without_a_password(guarded):
     # Members of etcd reject all but the standard alphabet with padding.
     for text in ("YQ", "_-_-", "!"):
         answer = client.call("UserChangePassword", name="u", hashedPassword=text,
-                             metadata=login(client, "root"))
+                             metadata=authenticate(client, "root"))
         assert answer.code == "UNKNOWN" and "no password user" in answer.message, (text, answer)
     assert accepts(client, "u", "abc")
     as_root(client, "UserChangePassword", name="u", password="new",
@@ -95,7 +95,7 @@ def test_password_that_begins_with_a_combining_mark(guarded):
 @need34
 @pytest.mark.release("3.5")
 def test_passwords_beside_etcd_3_4(closing):
-    """etcd 3.4 reads only the password of a log entry, and not its hash."""
+    """etcd 3.4 reads only the password of a Raft log entry, and not its hash."""
     with harness.Cluster(2, [v3_reference.ETCD34, harness.OURS], flags=CHEAP) as cluster:
         theirs, ours = clients = [closing(Client(member.client)) for member in cluster.members]
         harness.eventually(lambda: cluster.members[1].cluster_version() == "3.4.0", 30, "3.4")
@@ -103,8 +103,8 @@ def test_passwords_beside_etcd_3_4(closing):
         for password, valid in ((None, {"p"}), ("new", {"new"}), ("", set())):
             if password is not None:
                 as_root(ours, "UserChangePassword", name="u", password=password)
-            # A login goes through the log, so that the member has applied the change afterwards.
-            harness.eventually(lambda: accepts(theirs, "root", "p"), 10, "a login on etcd")
+            # Authentication goes through the Raft log, so the member has applied the change afterwards.
+            harness.eventually(lambda: accepts(theirs, "root", "p"), 10, "authentication on etcd")
             for client in clients:
                 assert {text for text in ("", "p", "new") if accepts(client, "u", text)} == valid
 
@@ -113,7 +113,7 @@ def test_passwords_beside_etcd_3_4(closing):
 
 
 def test_proclaim_without_a_lease(start, closing):
-    """The leader's key gets a new lease. Without any, no other candidate would ever lead."""
+    """The leader's key gets a new lease. Without a lease, no other candidate could ever win the election."""
     client = closing(Client(start().client))
     leader = done(client.call("Campaign", name="e", lease=client.grant(600).ID)).leader
     done(client.call("Proclaim", leader={"key": leader.key, "rev": leader.rev}, value="v"))
@@ -128,7 +128,7 @@ def test_member_urls_are_normalized(start, closing):
     assert list(added.member.peerURLs) == ["http://127.0.0.1:1", "http://127.0.0.1:2"]
 
 
-# MARK: check first
+# MARK: permission checks before the Raft log
 
 LEADER = {"name": "z", "key": "z/1", "rev": 1}
 # Requests that u may not make.
@@ -152,13 +152,13 @@ FORBIDDEN = [
 ]
 
 
-def test_rejected_requests_stay_out_of_the_log(guarded):
+def test_rejected_requests_stay_out_of_the_raft_log(guarded):
     _, client = guarded([*CHEAP, "--quota-backend-bytes", "1000000"])
-    root, user = login(client, "root"), login(client, "u")
+    root, user = authenticate(client, "root"), authenticate(client, "u")
     done(client.call("LeaseGrant", ID=7, TTL=6000, metadata=root))
     done(client.call("Put", key="z", lease=7, metadata=root))
     before = done(client.call("Status", metadata=root)).raftIndex
-    # The last one would exceed the quota.
+    # The last request would exceed the quota.
     for method, fields in [*FORBIDDEN, ("Put", {"key": "z", "value": "v" * 1_200_000})]:
         for caller, text in ((user, DENIED), ((), "etcdserver: user name is empty"),
                              ((("token", "x.99999999"),), INVALID)):
@@ -168,9 +168,9 @@ def test_rejected_requests_stay_out_of_the_log(guarded):
     assert (status.raftIndex, list(status.errors)) == (before, [])
 
 
-def test_rejected_requests_use_up_no_limit_of_others(guarded):
+def test_rejected_requests_use_up_no_limit_of_other_clients(guarded):
     _, client = guarded([*CHEAP, "--rate-limit-per-prefix", "z=1", "--rate-limit-per-user", "30"])
-    user = login(client, "u")
+    user = authenticate(client, "u")
     for method, fields in (("Put", {"key": "z"}), ("Range", {"key": "z"}), ("Lock", {"name": "z"}),
                            ("Put", {"key": "z", "value": "v", "ignore_value": True})):
         for caller in (user, ()):
@@ -178,7 +178,7 @@ def test_rejected_requests_use_up_no_limit_of_others(guarded):
                 assert client.call(method, fields, metadata=caller).code != "RESOURCE_EXHAUSTED"
     harness.eventually(lambda: client.call("Put", key="z").code == "RESOURCE_EXHAUSTED", 20,
                        "the limit of the address", pause=0)
-    root = login(client, "root")
+    root = authenticate(client, "root")
     assert client.call("Put", key="z", metadata=root).ok
     harness.eventually(
         lambda: client.call("Put", key="z", metadata=root).code == "RESOURCE_EXHAUSTED", 20,
@@ -188,12 +188,12 @@ def test_rejected_requests_use_up_no_limit_of_others(guarded):
 @pytest.mark.parametrize("method, name, connections", [
     ("UserAdd", "x", 1), ("Authenticate", "root", 1), ("Authenticate", "u", 40)])
 @pytest.mark.long_except("Authenticate-root-1")
-def test_root_logs_in_during_a_flood(guarded, closing, method, name, connections):
+def test_root_authenticates_during_a_flood(guarded, closing, method, name, connections):
     member, client = guarded([])
     others = [closing(Client(member.client)) for _ in range(connections)]
     flood = [begin(others[number % connections], method, {"name": name, "password": "wrong"})
              for number in range(2600)]
-    # Each has been rejected, or the queue is full.
+    # Each attempt has been rejected, or the queue is full.
     harness.eventually(lambda: sum(call.done() for call in flood) > 300, 60, "rejections")
     ends = {(call.code().name, call.details()) for call in flood if call.done()}
     overload = {code for code, text in ends if text == "etcdserver: too many requests"}
@@ -203,17 +203,17 @@ def test_root_logs_in_during_a_flood(guarded, closing, method, name, connections
         call.cancel()
 
 
-def test_many_correct_logins_at_once(guarded, front):
+def test_many_clients_authenticate_at_once(guarded, front):
     member, _ = guarded([])
     client = front(member)
-    logins = [begin(client, "Authenticate", {"name": "u", "password": "p"}) for _ in range(600)]
-    assert {call.code().name for call in logins} == {"OK"}
+    attempts = [begin(client, "Authenticate", {"name": "u", "password": "p"}) for _ in range(600)]
+    assert {call.code().name for call in attempts} == {"OK"}
     assert not accepts(client, "u", "q")
 
 
 @pytest.mark.parametrize("kind", ["simple", "jwt"])
 def test_follower_that_lags(kind, tmp_path, closing):
-    """A call that reaches a follower before a grant, a login or a revocation does."""
+    """A call reaches a follower that has not yet applied a grant, an authentication or a revocation."""
     flags = [*CHEAP, *token_flags(kind, tmp_path), "--election-timeout", "3000"]
     with harness.Cluster(3, flags=flags) as cluster, concurrent.futures.ThreadPoolExecutor(4) as pool:
         leader, follower = cluster.leader(), cluster.followers()[0]
@@ -227,24 +227,24 @@ def test_follower_that_lags(kind, tmp_path, closing):
 
         def on_resume(*calls):
             futures = [pool.submit(call) for call in calls]
-            # No call can end; meanwhile they reach the follower's socket.
+            # No call can finish yet. Meanwhile, the calls reach the follower's socket.
             assert not concurrent.futures.wait(futures, timeout=0.2).done
             follower.resume()
             return [future.result() for future in futures]
 
         for key in ("a", "b", "c"):
-            login(late, "u")
+            authenticate(late, "u")
             follower.pause()
             as_root(client, "RoleGrantPermission", name="r",
                     perm={"permType": "READWRITE", "key": key})
-            user = login(client, "u")
-            put, watch, renewal = on_resume(
+            user = authenticate(client, "u")
+            put, watch, keep_alive = on_resume(
                 lambda: late.call("Put", key=key, metadata=user),
                 lambda: first("Watch", {"create_request": {"key": key}}, user),
                 lambda: first("LeaseKeepAlive", {"ID": 7}, user))
-            assert put.ok and not watch.canceled and renewal.TTL > 0, (put, watch, renewal)
+            assert put.ok and not watch.canceled and keep_alive.TTL > 0, (put, watch, keep_alive)
 
-            old = login(late, "root")
+            old = authenticate(late, "root")
             follower.pause()
             change_password(client, "root")
             for answer in on_resume(lambda: late.call("RoleAdd", name=key, metadata=old),
@@ -252,7 +252,7 @@ def test_follower_that_lags(kind, tmp_path, closing):
                                     lambda: first("Snapshot", {}, old)):
                 assert isinstance(answer, Answer) and answer.message == INVALID, answer
 
-        # A password is not taken for unchanged because the follower has missed its change.
+        # A follower that has missed the change of a password must not treat the old password as unchanged.
         as_root(client, "AuthDisable")
         done(late.call("AuthStatus"))
         follower.pause()
@@ -263,12 +263,12 @@ def test_follower_that_lags(kind, tmp_path, closing):
 
 
 def test_local_methods_need_no_quorum(closing):
-    """The snapshot of the last member is what an operator needs most then."""
+    """Without a quorum, an operator most needs a snapshot of the last member."""
     with harness.Cluster(2, flags=CHEAP) as cluster:
         member, other = cluster.members
         client = closing(Client(member.client))
         enable_v3(client)
-        root = login(client, "root")
+        root = authenticate(client, "root")
         other.kill()
         harness.eventually(lambda: done(client.call("Status", metadata=root)).leader == 0, 20,
                            "the loss of the leader")
@@ -283,9 +283,9 @@ def test_local_methods_need_no_quorum(closing):
 
 
 def change_password(client, name="u"):
-    """Changes it twice, so that it is "p" again."""
+    """Changes the password twice, so that it is "p" again."""
     as_root(client, "UserChangePassword", name=name, password="q")
-    root = login(client, "root", "q" if name == "root" else "p")
+    root = authenticate(client, "root", "q" if name == "root" else "p")
     done(client.call("UserChangePassword", name=name, password="p", metadata=root))
 
 
@@ -302,12 +302,12 @@ def disable_and_enable(client):
     done(client.call("AuthEnable"))
 
 
-ENDS_OF_PASSWORDS = [change_password, create_again]
-ENDS_OF_LOGINS = [*ENDS_OF_PASSWORDS, disable_and_enable]
+PASSWORD_REVOCATIONS = [change_password, create_again]
+TOKEN_REVOCATIONS = [*PASSWORD_REVOCATIONS, disable_and_enable]
 
 
 @pytest.mark.parametrize("kind", ["simple", "jwt"])
-def test_revoked_token_has_no_use(guarded, kind, tmp_path):
+def test_revoked_token_is_rejected(guarded, kind, tmp_path):
     member, client = guarded([*CHEAP, *token_flags(kind, tmp_path)])
     as_root(client, "UserGrantRole", user="u", role="root")
     as_root(client, "LeaseGrant", ID=7, TTL=6000)
@@ -323,37 +323,37 @@ def test_revoked_token_has_no_use(guarded, kind, tmp_path):
         assert member.request("PUT", "/v2/auth/enable",
                               headers=[("Authorization", old[0][1])]).status == 401
 
-    for revoke in ENDS_OF_LOGINS:
-        old = login(client, "u")
-        # The changes of other users do not end a login.
+    for revoke in TOKEN_REVOCATIONS:
+        old = authenticate(client, "u")
+        # Changes to other users do not invalidate a token.
         done(client.call("UserAdd", name=revoke.__name__, password="p", metadata=old))
         done(client.call("UserDelete", name=revoke.__name__, metadata=old))
         revoke(client)
         check(old)
     member.terminate()
     member.start()
-    harness.eventually(lambda: accepts(client, "u", "p"), harness.READY_SECONDS, "a login")
+    harness.eventually(lambda: accepts(client, "u", "p"), harness.READY_SECONDS, "authentication")
     check(old)
 
 
 @pytest.mark.parametrize("kind", ["simple", "jwt"])
 def test_unchanged_password_revokes_nothing(guarded, kind, tmp_path):
-    """Provisioning scripts set it each time that they run."""
+    """Provisioning scripts set the same password each time that they run."""
     member, client = guarded([*CHEAP, *token_flags(kind, tmp_path)])
     hashed = {"hashedPassword": base64.b64encode(HASH).decode()}
     as_root(client, "UserChangePassword", name="u", **hashed)
-    user = login(client, "u", "abc")
+    user = authenticate(client, "u", "abc")
     with watch(client, user, key="k") as stream:
         for fields in ({"password": "abc"}, hashed):
             assert as_root(client, "UserChangePassword", name="u", **fields).header.member_id
             done(client.call("Put", key="k", metadata=user))
             assert stream.next().events
-    # It is no way to try passwords, and it still raises the cost of a hash.
+    # Such a request cannot be used to guess passwords, and it still raises the cost of the hash.
     assert client.call("UserChangePassword", name="u", password="abc", metadata=user).message == DENIED
     member.terminate()
     member.flags += ["--bcrypt-cost", "7"]
     member.start()
-    harness.eventually(lambda: accepts(client, "u", "abc"), harness.READY_SECONDS, "a login")
+    harness.eventually(lambda: accepts(client, "u", "abc"), harness.READY_SECONDS, "authentication")
     for growth in (1, 0):
         before = done(client.call("AuthStatus")).authRevision
         as_root(client, "UserChangePassword", name="u", password="abc")
@@ -362,7 +362,7 @@ def test_unchanged_password_revokes_nothing(guarded, kind, tmp_path):
 
 @pytest.mark.parametrize("revision", [1000, 2**63 - 1, 2**64 - 1])
 def test_signed_token_of_a_future_revision(guarded, tmp_path, revision):
-    """An outside issuer does not know the current one. Permissions and deletions still apply."""
+    """An external issuer does not know the current auth revision. Permissions and deletions still apply."""
     _, client = guarded([*CHEAP, *token_flags("jwt", tmp_path)])
 
     def text(data):
@@ -386,7 +386,7 @@ def test_signed_token_of_a_future_revision(guarded, tmp_path, revision):
 def test_administrator_revokes_a_lease_with_an_older_token(guarded, tmp_path):
     """Members of etcd apply this entry."""
     _, client = guarded([*CHEAP, *token_flags("jwt", tmp_path)])
-    root = login(client, "root")
+    root = authenticate(client, "root")
     done(client.call("LeaseGrant", ID=7, TTL=6000, metadata=root))
     done(client.call("Put", key="k", lease=7, metadata=root))
     done(client.call("RoleAdd", name="more", metadata=root))
@@ -434,12 +434,12 @@ def test_streams_end_with_their_permission(guarded, front, kind, tmp_path):
                           perm={"permType": "WRITE", **ELECTION}),
         lambda c: as_root(c, "RoleDelete", role="reader")]
     as_root(direct, "Put", key="e/1")
-    for revoke in ENDS_OF_PASSWORDS + losses:
+    for revoke in PASSWORD_REVOCATIONS + losses:
         permit_reading(direct)
-        user = login(client, "u")
+        user = authenticate(client, "u")
         with contextlib.ExitStack() as streams:
             # A proxy could join the watch of u with this one.
-            roots = streams.enter_context(watch(client, login(client, "root"), **ELECTION))
+            roots = streams.enter_context(watch(client, authenticate(client, "root"), **ELECTION))
             watching = streams.enter_context(watch(client, user, **ELECTION))
             unrelated = streams.enter_context(watch(client, user, key="k"))
             observing = streams.enter_context(client.stream("Observe", {"name": "e"}, metadata=user))
@@ -465,13 +465,13 @@ def test_streams_end_with_their_permission(guarded, front, kind, tmp_path):
                 assert unrelated.next().events
                 # Many clients resume their other watches with the token that they have.
                 streams.enter_context(watch(client, user, key="k"))
-        direct.call("RoleDelete", role="reader", metadata=login(direct, "root"))
+        direct.call("RoleDelete", role="reader", metadata=authenticate(direct, "root"))
 
 
 def test_cancelled_watcher_needs_no_permission(guarded):
     _, client = guarded()
     permit_reading(client)
-    with watch(client, login(client, "u"), **ELECTION) as stream:
+    with watch(client, authenticate(client, "u"), **ELECTION) as stream:
         for request in ({"create_request": {"key": "z"}}, {"create_request": {"key": "k"}},
                         {"cancel_request": {"watch_id": 0}}):
             stream.send(request)
@@ -495,7 +495,7 @@ def test_enabling_auth_ends_anonymous_reads(start, front):
 @pytest.mark.parametrize("program", [
     pytest.param([v3_reference.ETCDCTL35], marks=need35, id="etcd"),
     pytest.param([harness.OURS, "ctl"], id="ours")])
-def test_etcdctl_logs_in_again_and_misses_no_event(guarded, closing, tmp_path, program):
+def test_etcdctl_authenticates_again_and_misses_no_event(guarded, closing, tmp_path, program):
     member, client = guarded()
     output = tmp_path / "events"
     with output.open("w") as file:
@@ -503,7 +503,7 @@ def test_etcdctl_logs_in_again_and_misses_no_event(guarded, closing, tmp_path, p
             [*program, "--endpoints", member.client, "--user", "u:p", "watch", "k", "--rev", "1"],
             stdout=file))
     values = []
-    for revoke in [lambda _: None, *ENDS_OF_LOGINS]:
+    for revoke in [lambda _: None, *TOKEN_REVOCATIONS]:
         revoke(client)
         values.append(f"v{len(values)}")
         as_root(client, "Put", key="k", value=values[-1])
@@ -548,7 +548,7 @@ def test_v2_watch_ends_with_its_permission(start, change):
 
 def test_log_has_changes_and_denials_without_secrets(guarded):
     member, client = guarded()
-    user = login(client, "u")
+    user = authenticate(client, "u")
     assert not accepts(client, "root", "hush") and not accepts(client, "x" * 100_000, "hush")
     client.call("Put", key="z", value="hush", metadata=user)
     client.call("Lock", name="z", metadata=user)

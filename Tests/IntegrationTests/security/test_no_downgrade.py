@@ -11,8 +11,8 @@ import pytest
 import harness
 from harness import OURS, Member, eventually, free_port, run
 from test_auth import CHEAP, enable_v3
-from tls_certs import Authority
-from tls_member import SecureMember, authority_flags, curl
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags, curl
 from v3_client import Client
 from v3_proxy import Proxy
 
@@ -40,8 +40,8 @@ class Trap:
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory):
-    authority = Authority(str(tmp_path_factory.mktemp("keys")), "ca")
-    return authority, authority.leaf("server", cn="", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    ca = CA(str(tmp_path_factory.mktemp("keys")), "ca")
+    return ca, ca.leaf("server", cn="", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
 
 
 @pytest.fixture
@@ -51,11 +51,11 @@ def trap(closing):
 
 @pytest.fixture
 def advertising(closing, keys):
-    """advertising(*urls) returns a member with TLS that advertises these; {secure} is its own."""
+    """advertising(*urls) returns a member with TLS that advertises these URLs. {secure} stands for its real URL."""
     def make(*urls, peer_tls=False, ready=True, name="m"):
         member = closing(SecureMember(
-            name, client_flags=authority_flags(*keys, auth=False), flags=CHEAP,
-            peer_flags=authority_flags(*keys, peer=True, auth=False) if peer_tls else ()))
+            name, client_flags=tls_flags(*keys, auth=False), flags=CHEAP,
+            peer_flags=tls_flags(*keys, peer=True, auth=False) if peer_tls else ()))
         member.flags += ["--advertise-client-urls", ",".join(urls).format(secure=member.secure)]
         return member.start().wait_ready() if ready else member
     return make
@@ -76,7 +76,7 @@ def test_join(advertising, trap, keys, closing, tmp_path):
     (tmp_path / "password").write_text("p")
     new = closing(Member("new"))
     new.start(command=[
-        *new.standard_flags()[:-4], *authority_flags(*keys, auth=False), "--join", member.secure,
+        *new.standard_flags()[:-4], *tls_flags(*keys, auth=False), "--join", member.secure,
         "--join-user=root", f"--join-password-file={tmp_path}/password"])
 
     def has_voted():
@@ -129,8 +129,8 @@ def test_v2_proxy(advertising, trap, keys, closing, has_https, peer_tls):
     proxy, url = closing(Member("proxy")), f"https://127.0.0.1:{free_port()}"
     proxy.start(command=[
         "--proxy=on", "--data-dir", proxy.data_dir, "--listen-client-urls", url,
-        f"--initial-cluster=a={member.peer}", *authority_flags(*keys, auth=False),
-        *authority_flags(*keys, peer=True, auth=False)])
+        f"--initial-cluster=a={member.peer}", *tls_flags(*keys, auth=False),
+        *tls_flags(*keys, peer=True, auth=False)])
     eventually(lambda: "started listening" in proxy.log(), 40, "the proxy")
     assert REFUSAL + trap.url in proxy.log()
     assert {curl(f"{url}/v2/keys/", pair=keys[1])[0] for _ in range(8)} == {200 if has_https else 503}
@@ -165,7 +165,7 @@ def test_redirect_of_etcdctl(redirecting, trap, keys):
 def test_redirect_of_discovery(redirecting, trap, keys, closing):
     member = closing(Member("m", environment={"SSL_CERT_FILE": keys[0].cert}))
     member.start(command=[*member.standard_flags()[:-4], f"--discovery={redirecting}/token"])
-    eventually(lambda: trap.was_used() or not member.alive(), 40, "the end of the start")
+    eventually(lambda: trap.was_used() or not member.alive(), 40, "the end of the startup")
     assert REFUSAL + trap.url in member.log()
 
 

@@ -72,7 +72,7 @@ def member():
     # Another port of the host of a reverse proxy
     [("Host", "app.example"), ("Origin", "http://app.example:8080")],
 ], ids=lambda fields: " ".join(value[:30] for _, value in fields))
-def test_foreign_pages(member, fields):
+def test_cross_origin_pages(member, fields):
     def filled(address):
         return [(name, value.format(port=address[1])) for name, value in fields]
     before = changes(member)
@@ -122,7 +122,7 @@ def test_links_and_websocket_libraries(member):
 
 
 def test_reverse_proxy_that_drops_the_port(member):
-    """As nginx with `Host $host`. No page of another port can send these requests."""
+    """nginx drops the port with `Host $host`. No page of another port can send these requests."""
     for origin, status in (("http://app.example:8080", {200, 201, 101}), ("http://evil.example:8080", {403})):
         fields = [("Host", "app.example"), ("Origin", origin)]
         assert {head(member.address, method, target, fields + more, body).status
@@ -151,7 +151,7 @@ def test_rejection_names_its_remedy(start, host, origin):
         assert statuses(member.address, allowed) == {101, 200, 201}
 
 
-def test_listed(start):
+def test_listed_origins(start):
     member = start(flags=["--cors", LISTED, "--host-whitelist", "127.0.0.1,etcd.example"])
     fields = [("Origin", LISTED), ("Sec-Fetch-Site", "cross-site")]
     assert statuses(member.address, fields) == {101, 200, 201}

@@ -1,4 +1,4 @@
-"""`config check`, the start log and `diagnose` warn if clients can use the peer port."""
+"""`config check`, the startup log and `diagnose` warn if clients can use the peer port."""
 
 import json
 import pathlib
@@ -7,8 +7,8 @@ import shutil
 import pytest
 
 import harness
-from tls_certs import Authority
-from tls_member import SecureMember, authority_flags, curl
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags, curl
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no such warnings")
 SHARED, OPEN = "the peer port accepts the certificates of clients", "needs none"
@@ -21,11 +21,11 @@ def findings(*words):
 
 
 def test_config_check(tmp_path):
-    root = Authority(tmp_path, "ca")
-    below = Authority(tmp_path, "below", parent=root)
-    beside = Authority(tmp_path, "beside", parent=root)
+    root = CA(tmp_path, "ca")
+    below = CA(tmp_path, "below", parent=root)
+    beside = CA(tmp_path, "beside", parent=root)
     (tmp_path / "other").mkdir()
-    namesake = Authority(tmp_path / "other", "ca")
+    namesake = CA(tmp_path / "other", "ca")
     copy = shutil.copy(root.cert, tmp_path / "copy.pem")
     bundle = tmp_path / "bundle.pem"
     bundle.write_text(pathlib.Path(namesake.cert).read_text() + pathlib.Path(root.cert).read_text())
@@ -52,13 +52,13 @@ def test_config_check(tmp_path):
 
 
 @pytest.mark.parametrize("shared", [True, False])
-def test_start_and_diagnose(tmp_path, closing, shared):
-    clients = Authority(tmp_path, "ca")
-    peers = clients if shared else Authority(tmp_path, "peer-ca")
+def test_startup_and_diagnose(tmp_path, closing, shared):
+    clients = CA(tmp_path, "ca")
+    peers = clients if shared else CA(tmp_path, "peer-ca")
     application = clients.leaf("application")
     member = closing(SecureMember(
-        "infra0", client_flags=authority_flags(clients, clients.leaf("member", **BOTH)),
-        peer_flags=authority_flags(peers, peers.leaf("peer", **BOTH), peer=True)))
+        "infra0", client_flags=tls_flags(clients, clients.leaf("member", **BOTH)),
+        peer_flags=tls_flags(peers, peers.leaf("peer", **BOTH), peer=True)))
     member.start().wait_ready()
     assert (curl(member.peer + "/members", pair=application)[0] == 200) == shared
     assert (SHARED in member.log()) == shared

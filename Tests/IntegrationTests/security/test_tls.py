@@ -1,5 +1,5 @@
-"""TLS towards clients and members. Who is let in is asked of every release under the same script:
-the verdicts have to be the same."""
+"""TLS on the client and peer ports. The same script runs against our member and every release of etcd, and all of them
+must accept the same certificates."""
 
 import concurrent.futures
 import json
@@ -19,8 +19,8 @@ import pytest
 
 import harness
 from discovering import DNSMASQ, NameServer
-from tls_certs import Authority
-from tls_member import PROGRAMS, SecureMember, authority_flags, curl, etcdctl, served_serial
+from tls_certs import CA
+from tls_member import PROGRAMS, SecureMember, tls_flags, curl, etcdctl, served_serial
 
 # A message without fields, as gRPC frames it.
 EMPTY_CALL = os.path.join(os.path.dirname(__file__), "testdata", "empty-call")
@@ -32,20 +32,20 @@ needs_references = pytest.mark.skipif(len(PROGRAMS) < 3, reason="needs etcd 3.4 
 
 
 class World:
-    """Authorities and certificates of every kind."""
+    """CAs and certificates of every kind."""
 
     def __init__(self, directory):
-        self.ca = Authority(directory, "ca")
-        self.other_ca = Authority(directory, "other-ca")
-        self.middle = Authority(directory, "middle", parent=self.ca)
-        self.narrow = Authority(directory, "narrow", parent=self.ca, usage="serverAuth")
-        self.fallen = Authority(directory, "fallen", parent=self.ca)
+        self.ca = CA(directory, "ca")
+        self.other_ca = CA(directory, "other-ca")
+        self.middle = CA(directory, "middle", parent=self.ca)
+        self.narrow = CA(directory, "narrow", parent=self.ca, usage="serverAuth")
+        self.revoked_ca = CA(directory, "fallen", parent=self.ca)
         self.server = self.ca.leaf("server", san=LOCAL, usage=BOTH)
         self.clients = {
             "good": self.ca.leaf("good"),
             "no common name": self.ca.leaf("nameless", cn=""),
             "any usage": self.ca.leaf("anything", usage=""),
-            "wrong authority": self.other_ca.leaf("stranger"),
+            "wrong CA": self.other_ca.leaf("stranger"),
             "expired": self.ca.leaf("late", dates=("20200101000000Z", "20200201000000Z")),
             "not valid yet": self.ca.leaf("early", dates=("20990101000000Z", "20990201000000Z")),
             "revoked": self.ca.leaf("revoked"),
@@ -55,15 +55,15 @@ class World:
             "of another address": self.ca.leaf("elsewhere", san="IP:192.0.2.1"),
             "of another host": self.ca.leaf("nowhere", san="DNS:nowhere.invalid"),
             "of another address, this host": self.ca.leaf("mixed", san="IP:192.0.2.1,DNS:localhost"),
-            "below an authority between": self.middle.leaf("low", with_chain=True),
+            "below an intermediate CA": self.middle.leaf("low", with_chain=True),
             "critical extensions": self.ca.leaf(
                 "strict", cn="", usage="critical,clientAuth", san="critical,DNS:localhost"),
-            "below an authority for servers": self.narrow.leaf("wide", with_chain=True),
-            "below a revoked authority": self.fallen.leaf("deceived", with_chain=True),
-            "below an authority not shown": self.middle.leaf("orphan"),
+            "below a CA for servers": self.narrow.leaf("wide", with_chain=True),
+            "below a revoked CA": self.revoked_ca.leaf("deceived", with_chain=True),
+            "below a CA that is not sent": self.middle.leaf("orphan"),
             "none": None,
         }
-        self.ca.revoke(self.clients["revoked"], self.fallen)
+        self.ca.revoke(self.clients["revoked"], self.revoked_ca)
 
 
 @pytest.fixture(scope="module")
@@ -83,7 +83,7 @@ def answered(*arguments, **named):
 
 
 def questions(member, ca, pair):
-    """What is asked with each certificate, on every port by every protocol."""
+    """Returns the requests that are sent with each certificate, to every port and over every protocol."""
     asked = {"ca": ca, "pair": pair}
     body = json.dumps({"key": "YQ=="})
     return {
@@ -95,7 +95,7 @@ def questions(member, ca, pair):
             member.secure + "/etcdserverpb.KV/Range", "--http2", "-H", "te: trailers", "-H",
             "content-type: application/grpc", "--data-binary", "@" + EMPTY_CALL, **asked),
         "metrics": lambda: answered(member.metrics + "/metrics", **asked),
-        # The reference has HTTP/2 there for nobody.
+        # The peer port of the reference does not support HTTP/2.
         "peer": lambda: answered(member.peer + "/version", "--http1.1", **asked),
     }
 
@@ -115,14 +115,14 @@ def verdicts(member, world, names, with_tool=False):
 def secure(world, binary, metrics=True, **more):
     return SecureMember(
         "infra0", binary, metrics=metrics,
-        client_flags=[*authority_flags(world.ca, world.server),
+        client_flags=[*tls_flags(world.ca, world.server),
                       "--client-crl-file", world.ca.crl_file],
-        peer_flags=[*authority_flags(world.ca, world.server, peer=True),
+        peer_flags=[*tls_flags(world.ca, world.server, peer=True),
                     "--peer-crl-file", world.ca.crl_file], **more)
 
 
 def differences(answers):
-    """What the releases do not agree on; `answers` by release."""
+    """Returns the results on which the releases disagree. `answers` has the results of each release."""
     first, *rest = answers.values()
     return {question: {release: found[question] for release, found in answers.items()}
             for question in first if any(found[question] != first[question] for found in rest)}
@@ -131,7 +131,7 @@ def differences(answers):
 @needs_references
 @pytest.mark.parametrize("etcd", ["3.4", "3.5"])
 @pytest.mark.long_except("3.5")
-def test_who_is_let_in(world, closing, etcd):
+def test_accepted_certificates(world, closing, etcd):
     members = {release: closing(secure(world, PROGRAMS[release])).start() for release in ("ours", etcd)}
     for member in members.values():
         member.wait_ready()
@@ -163,8 +163,8 @@ def test_who_is_let_in(world, closing, etcd):
      ["--experimental-peer-skip-client-san-verification"]),
 ], ids=["host and common name", "address and host", "nobody and any address"])
 @pytest.mark.long_except("host and common name")
-def test_who_is_named(world, closing, client, peer):
-    """Lists of names. The reference's gateway, a client of its own server, keeps itself out."""
+def test_allowed_names(world, closing, client, peer):
+    """The gateway is not compared. In etcd it is a client of its own server, and the allowed names lock it out."""
     names = ["good", "of this address", "of this host", "of another address, this host",
              "of another address", "none"]
     found, members = {}, {}
@@ -184,7 +184,7 @@ def test_versions_and_ciphers(world, closing):
     found = {}
     for release, binary in PROGRAMS.items():
         member = closing(SecureMember(
-            "infra0", binary, client_flags=authority_flags(world.ca, world.server),
+            "infra0", binary, client_flags=tls_flags(world.ca, world.server),
             flags=["--cipher-suites", suites])).start().wait_ready()
         asked = {"ca": world.ca.cert, "pair": world.clients["good"]}
         url = member.secure + "/version"
@@ -198,7 +198,7 @@ def test_versions_and_ciphers(world, closing):
             "1.1": answered(url, "--tls-max", "1.1", **asked),
         }
         if release == "ours":
-            # 3.5.1 speaks 1.2 only, later releases do this.
+            # etcd 3.5.1 supports only TLS 1.2. Later releases support TLS 1.3, too.
             assert answered(url, "--tlsv1.3", **asked) == 200
     assert not differences(found)
     assert found["ours"]["listed"] == 200 and found["ours"]["not listed"] is None
@@ -206,11 +206,11 @@ def test_versions_and_ciphers(world, closing):
 
 @pytest.mark.smoke
 def test_versions_of_tls(world, closing):
-    """Flags of later releases than the reference."""
+    """These flags come from later releases than the reference."""
     for flags, allowed in [(["--tls-min-version", "TLS1.3"], {"1.3"}),
                            (["--tls-max-version", "TLS1.2"], {"1.2"})]:
         member = closing(SecureMember(
-            "infra0", client_flags=authority_flags(world.ca, world.server, auth=False),
+            "infra0", client_flags=tls_flags(world.ca, world.server, auth=False),
             flags=flags)).start().wait_ready()
         pair = world.clients["good"]
         served = {version for version in ("1.2", "1.3") if answered(
@@ -242,7 +242,7 @@ REFUSALS = [
 ]
 
 
-def test_refused_starts(world, tmp_path):
+def test_invalid_settings_fail_the_startup(world, tmp_path):
     tasks = {}
     for number, (flags, text) in enumerate(REFUSALS):
         for release, binary in PROGRAMS.items():
@@ -274,8 +274,8 @@ def tls_cluster(world, programs, flags=()):
     cluster = harness.Cluster(0)
     cluster.members = [SecureMember(
         f"infra{number}", program, flags=flags,
-        client_flags=authority_flags(world.ca, world.server),
-        peer_flags=authority_flags(world.ca, world.server, peer=True))
+        client_flags=tls_flags(world.ca, world.server),
+        peer_flags=tls_flags(world.ca, world.server, peer=True))
         for number, program in enumerate(programs)]
     listing = ",".join(f"{member.name}={member.peer}" for member in cluster.members)
     for member in cluster.members:
@@ -299,7 +299,7 @@ def test_cluster(world, programs):
     cluster = tls_cluster(world, [PROGRAMS[name] for name in programs],
                           ["--peer-cert-allowed-cn", "server", "--snapshot-count", "20"])
     if "3.4" not in programs:
-        # A newcomer then needs a snapshot.
+        # A new member then needs a snapshot.
         for member in cluster.members:
             member.flags += ["--experimental-snapshot-catchup-entries", "5"]
     with cluster:
@@ -311,8 +311,8 @@ def test_cluster(world, programs):
         written_everywhere(cluster, "/second")
         for number in range(60):
             assert leader.put(f"/many/{number}", "x" * 1000).status == 201
-        added = SecureMember("late", client_flags=authority_flags(world.ca, world.server),
-                             peer_flags=authority_flags(world.ca, world.server, peer=True))
+        added = SecureMember("late", client_flags=tls_flags(world.ca, world.server),
+                             peer_flags=tls_flags(world.ca, world.server, peer=True))
         cluster.members.append(added)
         through = cluster.leader()
         answer = harness.settled(lambda: through.request(
@@ -327,14 +327,14 @@ def test_cluster(world, programs):
 
 
 @needs_references
-def test_authority_between(world, closing):
-    """Only the authority that signs the leaves is trusted, not the root above it."""
+def test_intermediate_ca(world, closing):
+    """Only the CA that signs the leaf certificates is trusted, and not the root CA above it."""
     server = world.middle.leaf("middle-server", san=LOCAL, usage=BOTH)
     members, found = [], {}
     for release, binary in PROGRAMS.items():
         member = closing(SecureMember(
-            release, binary, client_flags=authority_flags(world.middle, server),
-            peer_flags=authority_flags(world.middle, server, peer=True)))
+            release, binary, client_flags=tls_flags(world.middle, server),
+            peer_flags=tls_flags(world.middle, server, peer=True)))
         members.append(member)
     listing = ",".join(f"{member.name}={member.peer}" for member in members)
     for member in members:
@@ -342,22 +342,22 @@ def test_authority_between(world, closing):
         member.start()
     for member in members:
         member.wait_ready()
-        names = ["below an authority between", "below an authority not shown", "good", "none"]
+        names = ["below an intermediate CA", "below a CA that is not sent", "good", "none"]
         found[member.name] = in_parallel({
             name: lambda member=member, name=name: answered(
                 member.secure + "/version", pair=world.clients[name]) for name in names})
     assert not differences(found)
-    assert found["ours"]["below an authority not shown"] == 200 and not found["ours"]["good"]
+    assert found["ours"]["below a CA that is not sent"] == 200 and not found["ours"]["good"]
     assert members[0].put("/a", "1").status == 201
 
 
-def test_member_of_a_stranger(world, closing):
-    """A member whose certificate others do not trust gets nowhere, and is named in their logs."""
-    stranger = world.other_ca.leaf("stranger-server", san=LOCAL, usage=BOTH)
+def test_member_with_an_untrusted_ca(world, closing):
+    """A member cannot take part if its peers do not trust its certificate, and their logs report it."""
+    untrusted = world.other_ca.leaf("stranger-server", san=LOCAL, usage=BOTH)
     cluster = closing(tls_cluster(world, [harness.OURS] * 3))
     odd = cluster.members[2]
-    odd.flags = [*authority_flags(world.ca, world.server),
-                 *authority_flags(world.other_ca, stranger, peer=True)]
+    odd.flags = [*tls_flags(world.ca, world.server),
+                 *tls_flags(world.other_ca, untrusted, peer=True)]
     for member in cluster.members:
         member.start()
     for member in cluster.members[:2]:
@@ -381,8 +381,8 @@ def test_several_names_of_an_address(world, closing, tmp_path):
     hosts = tmp_path / "hosts"
     hosts.write_text("127.0.0.1 localhost\n127.0.0.1 m0 m0.example.test\n")
     member = closing(SecureMember(
-        "infra0", client_flags=authority_flags(world.ca, world.server),
-        peer_flags=authority_flags(world.ca, world.server, peer=True)))
+        "infra0", client_flags=tls_flags(world.ca, world.server),
+        peer_flags=tls_flags(world.ca, world.server, peer=True)))
     member.wrapper = [*names.wrapper(), "unshare", "--mount", "sh", "-c",
                       f'mount --bind {hosts} /etc/hosts && exec "$@"', "sh"]
     member.start().wait_ready()
@@ -394,7 +394,8 @@ def test_several_names_of_an_address(world, closing, tmp_path):
 # The Go of our etcd 3.5 needs so long for P-521 that its handshakes can time out on a busy machine.
 @pytest.mark.parametrize("etcd", ["3.4", pytest.param("3.5", marks=pytest.mark.alone)])
 def test_generated_certificates(closing, etcd):
-    """--auto-tls and --peer-auto-tls: made once, shared by nobody, trusted by members."""
+    """With --auto-tls and --peer-auto-tls, each member generates its own certificates once, and its
+    peers accept them."""
     if etcd not in PROGRAMS:
         pytest.skip(f"needs etcd {etcd}")
     programs = [PROGRAMS[name] for name in ("ours", "ours", etcd)]
@@ -424,13 +425,13 @@ def test_generated_certificates(closing, etcd):
                  "TLS Web Server Authentication", "Digital Signature, Key Encipherment",
                  "IP Address:127.0.0.1"]:
         assert line in text
-    # Whoever trusts the certificate itself can verify it.
+    # A client that trusts the certificate itself can verify it.
     assert answered(first.secure + "/version", ca=certificate) == 200
     serial = served_serial(first.secure)
     assert first.terminate() == 0
     first.start().wait_ready()
     assert served_serial(first.secure) == serial
-    # One member can go over to the other program with them.
+    # A member keeps its certificates when it migrates from etcd.
     last = cluster.members[2]
     serial = served_serial(last.secure)
     last.kill()
@@ -444,11 +445,11 @@ def test_generated_certificates(closing, etcd):
 
 @needs_references
 def test_common_name_is_user(world, closing):
-    """With --client-cert-auth the common name is the user of gRPC calls; not of the gateway."""
+    """With --client-cert-auth, the common name is the user of gRPC calls, but not of gateway requests."""
     root = world.ca.leaf("root")
     found = {}
     for release, binary in PROGRAMS.items():
-        member = closing(SecureMember("infra0", binary, client_flags=authority_flags(
+        member = closing(SecureMember("infra0", binary, client_flags=tls_flags(
             world.ca, world.server))).start().wait_ready()
         asked = {"ca": world.ca.cert, "pair": root}
 
@@ -480,7 +481,7 @@ def test_common_name_is_user(world, closing):
 # MARK: files that change
 
 class Load:
-    """Writes over and over, each on a connection of its own, as a given client."""
+    """A client that keeps writing with a given certificate, each time on a new connection."""
 
     def __init__(self, member, ca, pair):
         self.url = urllib.parse.urlsplit(member.secure)
@@ -511,8 +512,8 @@ class Load:
 
 
 def test_rotation_under_load(world, closing, tmp_path):
-    """Leaf, authority and list of revoked certificates change; nobody is turned away by it."""
-    second = Authority(tmp_path, "second-ca")
+    """The certificate, the CA and the revocation list change, and no valid client is rejected meanwhile."""
+    second = CA(tmp_path, "second-ca")
     server = world.ca.leaf("rotated", san=LOCAL, usage=BOTH)
     replacement = world.ca.leaf("replacement", san=LOCAL, usage=BOTH)
     doomed = world.ca.leaf("doomed")
@@ -543,7 +544,7 @@ def test_rotation_under_load(world, closing, tmp_path):
     progress()
     before = served_serial(member.secure)
     assert before == server.serial()
-    # A file that is broken changes nothing, and is spoken of once.
+    # An invalid file changes nothing, and is logged once.
     good = tmp_path / "good.pem"
     put(good, server.cert)
     put(tmp_path / "broken.pem", os.devnull)
@@ -577,8 +578,8 @@ def test_rotation_under_load(world, closing, tmp_path):
 # MARK: connections
 
 def test_plain_and_secure_on_one_port(world, closing):
-    """Clients that speak TLS and clients that do not, told apart by their first byte."""
-    member = SecureMember("infra0", client_flags=authority_flags(world.ca, world.server))
+    """The member tells TLS clients from plaintext clients by their first byte."""
+    member = SecureMember("infra0", client_flags=tls_flags(world.ca, world.server))
     closing(member)
     member.secure = member.client.replace("http:", "https:")
     member.start().wait_ready()
@@ -591,14 +592,14 @@ def test_plain_and_secure_on_one_port(world, closing):
     assert etcdctl(member.client, "get", "a").stdout == "a\n1\n"
 
 
-def test_nonsense(world, closing):
-    """Bytes that only look like TLS, silence and sudden ends hurt nobody else."""
-    member = closing(SecureMember("infra0", client_flags=authority_flags(
+def test_invalid_handshakes(world, closing):
+    """Bytes that only look like TLS, idle connections and sudden disconnects do not affect other clients."""
+    member = closing(SecureMember("infra0", client_flags=tls_flags(
         world.ca, world.server))).start().wait_ready()
     host, port = harness.address_of(member.secure)
     chance = random.Random(1)
     hello = bytes.fromhex("1603010200010001fc0303") + b"\x55" * 600
-    silent = [socket.create_connection((host, port)) for _ in range(50)]
+    idle = [socket.create_connection((host, port)) for _ in range(50)]
     for _ in range(200):
         with socket.create_connection((host, port), timeout=10) as wire:
             data = bytearray(hello)
@@ -613,9 +614,9 @@ def test_nonsense(world, closing):
                 pass
     asked = {"ca": world.ca.cert, "pair": world.clients["good"]}
     assert answered(member.secure + "/version", **asked) == 200
-    for wire in silent:
+    for wire in idle:
         wire.close()
-    # The log speaks of them, but not without end, and not of those that only look whether it is open.
+    # The member logs a limited number of these connections, and none that only probe whether the port is open.
     assert 10 < member.log().count("rejected connection on client endpoint") <= 100
     assert '"error":"EOF"' not in member.log()
     assert member.terminate() == 0
@@ -623,7 +624,7 @@ def test_nonsense(world, closing):
 
 @pytest.mark.smoke
 def test_sessions_are_resumed(world, closing, tmp_path):
-    member = closing(SecureMember("infra0", client_flags=authority_flags(
+    member = closing(SecureMember("infra0", client_flags=tls_flags(
         world.ca, world.server))).start().wait_ready()
     place = member.secure.removeprefix("https://")
     pair = world.clients["good"]
@@ -640,9 +641,9 @@ def test_sessions_are_resumed(world, closing, tmp_path):
         assert "Reused, TLSv1" in again and "etcdserver" in again
 
 
-def test_large_answers_and_watches(world, closing):
-    """Bodies of many records in both directions, and a stream that stays."""
-    member = closing(SecureMember("infra0", client_flags=authority_flags(
+def test_large_responses_and_watches(world, closing):
+    """Sends bodies of many TLS records in both directions, and keeps a stream open."""
+    member = closing(SecureMember("infra0", client_flags=tls_flags(
         world.ca, world.server))).start().wait_ready()
     asked = {"ca": world.ca.cert, "pair": world.clients["good"]}
     value = "x" * 1_000_000
@@ -671,7 +672,7 @@ def select_ready(file):
 @pytest.mark.skipif(harness.TESTING_REFERENCE, reason="healthcheck is our command")
 def test_healthcheck_with_a_certificate_only_for_servers(world, closing):
     server = world.ca.leaf("only-server", san="DNS:etcd.test", usage="serverAuth")
-    flags = authority_flags(world.ca, server)
+    flags = tls_flags(world.ca, server)
     member = closing(SecureMember("infra0", client_flags=[*flags, "--client-crl-file", world.ca.crl_file]))
     member.start().wait_ready()
 
@@ -695,7 +696,7 @@ def test_healthcheck_with_a_certificate_only_for_servers(world, closing):
     check("is healthy", *pair("good"), "--cacert", world.ca.cert)
     check("was not checked: .*unknown authority.*--cacert", *pair("good"), "--cacert", world.other_ca.cert)
     check("is healthy", *peer)
-    for rejected in ("wrong authority", "revoked"):
+    for rejected in ("wrong CA", "revoked"):
         check("is healthy", *peer, *pair(rejected, "--client-{}-file"))
         check(f"was not checked: with {world.clients[rejected].cert}", *peer, *pair(rejected))
     expired = world.ca.leaf("expired-server", san="DNS:etcd.test", dates=["200101000000Z", "200102000000Z"],

@@ -1,4 +1,4 @@
-"""A resumed TLS session is judged as a new one, on every port; RSA key exchange is off by default."""
+"""A resumed TLS session is verified like a new one, on every port. RSA key exchange is off by default."""
 
 import contextlib
 import datetime
@@ -13,8 +13,8 @@ import time
 import pytest
 
 import harness
-from tls_certs import Authority, Pair
-from tls_member import SecureMember, authority_flags
+from tls_certs import CA, Pair
+from tls_member import SecureMember, tls_flags
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does not reload its CAs")
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
@@ -53,17 +53,17 @@ class Visitor:
 
 
 class World:
-    """A member and both proxies, whose five kinds of ports trust one authority."""
+    """A member and both proxies, whose five kinds of ports trust one CA."""
 
     def __init__(self, directory, closing):
-        self.ca = Authority(directory, "ca")
-        self.middle = Authority(directory, "middle", parent=self.ca)
+        self.ca = CA(directory, "ca")
+        self.middle = CA(directory, "middle", parent=self.ca)
         self.server = self.ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
         crl = self.ca.revoke()
-        client = [*authority_flags(self.ca, self.server), "--client-crl-file", crl]
+        client = [*tls_flags(self.ca, self.server), "--client-crl-file", crl]
         self.member = closing(SecureMember(
             "infra0", client_flags=client, metrics=True,
-            peer_flags=[*authority_flags(self.ca, self.server, peer=True), "--peer-crl-file", crl]))
+            peer_flags=[*tls_flags(self.ca, self.server, peer=True), "--peer-crl-file", crl]))
         self.member.start().wait_ready()
         v2, grpc = (f"127.0.0.1:{harness.free_port()}" for _ in range(2))
         proxies = [closing(harness.Member(name)) for name in ("v2", "grpc")]
@@ -79,7 +79,7 @@ class World:
                      f"https://{v2}", f"https://{grpc}"]
 
     def visitors(self, pair):
-        """Clients that have resumed a session on each port and with each version."""
+        """Returns clients that have resumed a session on each port and with each version."""
         found = [Visitor(url, pair, version) for url in self.urls for version in VERSIONS]
         for visitor in found:
             assert visitor.is_served() and visitor.is_served() and visitor.resumed, visitor
@@ -106,7 +106,7 @@ def test_revoked(world):
 
 
 def test_revocation_closes_open_connections(world):
-    """Also resumed ones, which have presented no chain; without a signal or a new connection."""
+    """This includes resumed connections, which have presented no chain. It needs no signal and no new connection."""
     def connect(pair):
         wires = []
         for visitor in world.visitors(pair):
@@ -148,12 +148,12 @@ def test_revoked_while_the_certificate_cannot_be_reloaded(world):
 
 @pytest.mark.parametrize("der", [False, True])
 @pytest.mark.long_except("False")
-def test_several_lists_in_a_file(world, der):
+def test_several_revocation_lists_in_a_file(world, der):
     leaf, below = world.ca.leaf("leaf"), world.middle.leaf("below", with_chain=True)
     doomed = world.visitors(leaf) + world.visitors(below)
     others = world.visitors(world.ca.leaf("other"))
-    lists = [pathlib.Path(authority.revoke(pair, der=der)).read_bytes()
-             for authority, pair in ((world.middle, below), (world.ca, leaf))]
+    lists = [pathlib.Path(issuer.revoke(pair, der=der)).read_bytes()
+             for issuer, pair in ((world.middle, below), (world.ca, leaf))]
     pathlib.Path(world.ca.crl_file).write_bytes(
         b"".join(lists) + (b"\n" if der else pathlib.Path(world.ca.cert).read_bytes()))
     assert ever_served(doomed) == []
@@ -164,7 +164,8 @@ def test_several_lists_in_a_file(world, der):
 
 
 def test_invalid_files_are_reported(world):
-    """An invalid list may revoke any certificate, so none is accepted; a previous key stays in use."""
+    """An invalid revocation list may revoke any certificate, so none is accepted. If a key is
+    invalid, the previous key stays in use."""
     def is_reported():
         page = world.member.request("GET", "/metrics").body.decode()
         done = harness.run([harness.OURS, "diagnose", "-w", "json", "--endpoints", world.member.client])
@@ -184,9 +185,9 @@ def test_invalid_files_are_reported(world):
 
 
 @pytest.mark.smoke
-def test_another_authority(world, tmp_path):
+def test_another_ca(world, tmp_path):
     doomed = world.visitors(world.ca.leaf("leaf"))
-    Pair(tmp_path, "ca").install(Authority(tmp_path, "next"))
+    Pair(tmp_path, "ca").install(CA(tmp_path, "next"))
     assert ever_served(doomed) == []
 
 
@@ -205,11 +206,11 @@ def test_expired_and_other_address(world):
 
 
 def test_names_that_are_not_allowed(tmp_path, closing):
-    ca = Authority(tmp_path, "ca")
+    ca = CA(tmp_path, "ca")
     server = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
     member = closing(SecureMember(
-        "infra0", client_flags=[*authority_flags(ca, server), "--client-cert-allowed-hostname=a.test"],
-        peer_flags=[*authority_flags(ca, server, peer=True), "--peer-cert-allowed-cn=server"]))
+        "infra0", client_flags=[*tls_flags(ca, server), "--client-cert-allowed-hostname=a.test"],
+        peer_flags=[*tls_flags(ca, server, peer=True), "--peer-cert-allowed-cn=server"]))
     member.start().wait_ready()
     pair = ca.leaf("stranger")
     assert ever_served([Visitor(url, pair, version) for url in (member.secure, member.peer)

@@ -1,5 +1,5 @@
-"""What a client can hold with requests that it never finishes, and that others are not affected.
-The timeouts are tested in virtual time, by UnfinishedRequestsTests."""
+"""Requests that a client never finishes hold limited resources, and do not affect other clients.
+UnfinishedRequestsTests tests the timeouts in virtual time."""
 
 import contextlib
 import select
@@ -34,7 +34,7 @@ def post(target, length):
     return rawhttp.encode("POST", target, [FORM, ("Content-Length", str(length))])
 
 
-def test_bodies_without_use_are_not_read(member):
+def test_unneeded_bodies_are_not_read(member):
     places = [(member.metrics, path) for path in ("/metrics", "/health", "/v2/keys/a", "/v2/auth/a")]
     places += [(member.address, path) for path in ("/metrics", "/version", "/nothing", "/console/")]
     for address, path in places:
@@ -46,7 +46,7 @@ def test_bodies_without_use_are_not_read(member):
 SOCKET = rawhttp.encode("GET", "/v3/watch", [
     ("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Version", "13"),
     ("Sec-WebSocket-Key", "a")])
-# What precedes the bytes that are held, and how many MiB of them.
+# The beginning of each request, and how many MiB follow it.
 BEGINNINGS = {
     "form": (post("/v2/keys/a", 5 * MIB), 4),
     "form of unknown length": (rawhttp.encode(
@@ -99,7 +99,7 @@ def test_stalled_calls_are_reset_beside_a_watch(member, closing):
 @pytest.mark.parametrize("path", ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive",
                                   "/grpc.health.v1.Health/Watch"])
 def test_streams_without_credentials(start, closing, path):
-    """Four for each connection, and more from a pool of 1024. Users have as many as they need."""
+    """Each connection gets four such streams, and more from a pool of 1024. Authenticated users have no such limit."""
     member = start(flags=CHEAP)
     with Client(member.client) as client:
         enable_v3(client)
@@ -117,7 +117,7 @@ def test_streams_without_credentials(start, closing, path):
         wire.data(last, v3_wire.message(b""))
         assert wire.finish(last).field("grpc-status") == "0" and wire.alive()
         codes = [wire.streams[number].field("grpc-status") for number in range(1, last, 2)]
-        # A client logs in again only after UNAUTHENTICATED.
+        # A client authenticates again only after UNAUTHENTICATED.
         assert set(codes) <= {None, "16" if token else "14"}
         return wire, codes.count(None)
     first, count = admitted(1100)
@@ -130,7 +130,7 @@ def test_streams_without_credentials(start, closing, path):
 
 @pytest.mark.parametrize("service, status", [(b"", b"\x08\x01"), (b"\x0a\x01x", b"\x08\x03")])
 def test_streams_without_credentials_through_the_proxy(start, closing, service, status):
-    """They share the proxy's connections to the member, and must not use up its limit for these."""
+    """These streams share the proxy's connections to the member, and must not use up the member's limit for them."""
     member = start(flags=CHEAP)
     with Client(member.client) as client:
         enable_v3(client)
@@ -153,7 +153,7 @@ def test_streams_without_credentials_through_the_proxy(start, closing, service, 
 
 
 def test_streams_on_a_unix_socket(closing, tmp_path):
-    """Its clients have no addresses that differ."""
+    """The clients of a Unix socket cannot be told apart by their addresses."""
     path = str(tmp_path / "s")
     member = closing(harness.Member("unix", flags=CHEAP))
     member.start(extra=[f"--listen-client-urls={member.client},unix://{path}"]).wait_ready()
@@ -186,7 +186,7 @@ def test_responses_that_are_never_received(member):
 
 
 def test_large_requests_at_once(member, closing):
-    """40 MiB from clients that send their parts alternately."""
+    """Clients send 40 MiB in interleaved parts."""
     body = b"value=" + b"x" * MIB
     wires = [closing(rawhttp.Wire(member.address, 60)) for _ in range(40)]
     for wire in wires:

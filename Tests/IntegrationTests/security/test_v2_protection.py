@@ -47,7 +47,7 @@ def basic(name, password="pw"):
 
 
 def enable_users(member):
-    """root, and bob, who may use all v3 keys."""
+    """Enables authentication with the users root and bob. bob may use all v3 keys."""
     with Client(member.client) as client:
         for name in ("root", "bob"):
             assert client.call("UserAdd", name=name, password="pw").ok
@@ -78,7 +78,7 @@ def put_raw(member, key, value):
 
 
 def saved_bytes(member):
-    """The size of the database after a stop, which saves the v2 keys in it."""
+    """Returns the size of the database after a stop, which saves the v2 keys in it."""
     assert member.terminate() == 0
     return os.path.getsize(os.path.join(member.data_dir, "member/snap/db"))
 
@@ -91,8 +91,8 @@ def test_v3_users_protect_the_v2_api(start):
     member = start()
     enable_users(member)
     root = token(member, "root")
-    strangers = [[], basic("root", "wrong"), basic("root", ""), basic("none"), basic(""),
-                 [("Authorization", "")], [("Authorization", "wrong.1")]]
+    invalid_credentials = [[], basic("root", "wrong"), basic("root", ""), basic("none"), basic(""),
+                           [("Authorization", "")], [("Authorization", "wrong.1")]]
     users = [basic("bob"), [("Authorization", token(member, "bob"))]]
     roots = [basic("root"), [("Authorization", root)], [("Authorization", f"Bearer {root}")]]
 
@@ -103,11 +103,11 @@ def test_v3_users_protect_the_v2_api(start):
         return member.request("GET", "/v2/keys", headers=roots[0]).header("X-Raft-Index")
     reads = [("GET", path) for path in READS]
     before = index()
-    for headers in strangers:
+    for headers in invalid_credentials:
         assert statuses(headers, reads + FOR_ROOT) == {401}, headers
     for headers in users:
         assert statuses(headers, reads) == {200} and statuses(headers, FOR_ROOT) == {401}, headers
-    assert index() == before, "rejected requests stay out of the log"
+    assert index() == before, "rejected requests stay out of the Raft log"
     for headers in roots:
         assert statuses(headers, reads + FOR_ROOT) == {200, 201}, headers
     assert member.get("/k").json()["errorCode"] == 110
@@ -134,7 +134,7 @@ def test_bodies_of_requests_without_permission_are_not_read(start):
 
 
 def test_follower_that_lags(closing):
-    """Requests that reach a follower before a change of users does, which is already acknowledged."""
+    """Requests reach a follower that has not yet applied an acknowledged change of users."""
     flags = ["--bcrypt-cost", "4", "--election-timeout", "5000"]
     cluster = closing(harness.Cluster(3, flags=flags)).start()
     leader, follower = cluster.leader(), cluster.followers()[0]
@@ -186,7 +186,7 @@ def follower_with_users(closing, *flags):
     return member
 
 
-def test_strangers_do_not_wait_without_a_quorum(closing):
+def test_unauthenticated_clients_do_not_wait_without_a_quorum(closing):
     member = follower_with_users(closing)
     harness.eventually(lambda: b"etcd_server_has_leader 0" in member.request("GET", "/metrics").body,
                        30, "the loss of the leader")
@@ -197,7 +197,7 @@ def test_strangers_do_not_wait_without_a_quorum(closing):
 
 
 def test_requests_that_wait_without_a_quorum(closing):
-    """They wait for a barrier before any password is compared. The request timeout is 65 seconds."""
+    """The requests wait for a barrier before any password is compared. The request timeout is 65 seconds."""
     member = follower_with_users(closing, "--election-timeout", "30000")
 
     def send():
@@ -233,7 +233,7 @@ def test_an_explicit_flag_opens_the_keys_with_a_warning(start):
             if "--enable-v2 is set" in line and '"warn"' in line]
 
 
-def test_no_shipped_file_gives_the_flag():
+def test_no_shipped_file_sets_the_flag():
     for sample in [*ROOT.glob("config/*.conf"), *ROOT.glob("config/*.yml"),
                    *ROOT.glob("config/*/*.conf")]:
         printed = harness.run([harness.OURS, "config", "print", "--config-file", str(sample)]).stdout
@@ -244,8 +244,7 @@ def test_no_shipped_file_gives_the_flag():
 
 
 def routes():
-    """Every path that the handlers of HTTP name in their code, except those of the gateway, and one
-    below each of them."""
+    """Returns every path in the code of the HTTP handlers, except those of the gateway, and one path below each."""
     code = "".join(file.read_text() for file in ROOT.glob("Sources/APIs/EtcdHTTP/**/*.swift"))
     paths = {path.rstrip("/") for path in re.findall(r'"(/(?!v3)[a-z][\w/-]*)"', code)}
     paths |= {"/v2/auth/enable", "/v2/auth/users", "/v2/auth/roles", "/console/status",
@@ -255,12 +254,12 @@ def routes():
 
 
 @pytest.mark.parametrize("case", ["v3 users", "--enable-v2", "v2 users as well"])
-def test_a_certificate_gives_no_rights(start, tmp_path, case):
-    """A reverse proxy presents it for every visitor, and may not say that it is a proxy."""
-    ca = tls_certs.Authority(tmp_path, "ca")
+def test_a_certificate_gives_no_permissions(start, tmp_path, case):
+    """A reverse proxy presents its certificate for every visitor, and may not say that it is a proxy."""
+    ca = tls_certs.CA(tmp_path, "ca")
     server = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
     member = start(member=tls_member.SecureMember(
-        "v2", client_flags=tls_member.authority_flags(ca, server),
+        "v2", client_flags=tls_member.tls_flags(ca, server),
         flags=["--bcrypt-cost", "4", *[case] * case.startswith("--")]))
     if case == "v2 users as well":
         member.request("PUT", "/v2/auth/users/root", json_body={"user": "root", "password": "pw"})
@@ -281,7 +280,7 @@ def test_a_certificate_gives_no_rights(start, tmp_path, case):
     for path in routes():
         for method in ("GET", "POST", "PUT", "DELETE"):
             anonymous = member.request(method, path).status
-            # The verdicts on the member's health may change at any time.
+            # The results of health checks may change at any time.
             assert relayed(method, path)[0] == anonymous or path in ("/health", "/readyz"), (method, path)
     assert relayed("DELETE", "/v2/members/1")[0] == 401
     assert relayed("DELETE", "/v2/members/1", basic("root"))[0] == 404
@@ -289,13 +288,13 @@ def test_a_certificate_gives_no_rights(start, tmp_path, case):
         return
     for path in {method.gateway for method in METHODS.values()} - {None, "/v3/auth/authenticate"}:
         assert relayed("POST", path, body="{}")[1].startswith(b"CommonName of client"), path
-        # This field takes a request past the check for common names. A watch would not end.
+        # This header exempts a request from the check for common names. A watch is left out, because it would not end.
         fields = [("X-Etcd-Console", "1")]
         if path != "/v3/watch":
             anonymous = member.request("POST", path, headers=fields, body=b"{}").status
             assert relayed("POST", path, fields, "{}")[0] == anonymous, path
 
-    # The gateway serves a client that logs in, as that user.
+    # The gateway serves an authenticated client as the user of its credentials.
     assert relayed("POST", "/v3/auth/authenticate", body='{"name":"root","password":"x"}')[0] == 400
     bob = json.loads(relayed("POST", "/v3/auth/authenticate", body='{"name":"bob","password":"pw"}')[1])
     for field in ("Authorization", "Grpc-Metadata-Token"):
@@ -305,7 +304,7 @@ def test_a_certificate_gives_no_rights(start, tmp_path, case):
         assert relayed("POST", "/v3/kv/put", [(field, "wrong.1")], '{"key":"aw=="}')[0] == 401
 
 
-def test_etcdctl_logs_in_with_a_v3_user(start):
+def test_etcdctl_authenticates_as_a_v3_user(start):
     member = start()
     enable_users(member)
     words = [harness.OURS, "ctl", "--endpoints", member.client]
@@ -315,7 +314,7 @@ def test_etcdctl_logs_in_with_a_v3_user(start):
                        environment=environment).stdout == "1\n"
 
 
-def test_rejected_requests_leave_the_limit_of_a_prefix(start):
+def test_rejected_requests_do_not_use_up_the_limit_of_a_prefix(start):
     member = start("--rate-limit-per-prefix", "/jobs/=1")
     enable_users(member)
     for _ in range(5):

@@ -1,12 +1,11 @@
-"""Users, roles and permissions over the v2 API: what manages them, and what each caller may do with
-keys and members. Rows are a method, a target and perhaps a body; the reference and ours answer each
-in turn."""
+"""Request table: users, roles and permissions of the v2 API, and what each caller may do with keys and members. A row
+has a method, a target and an optional body, and is sent to both the reference and our member."""
 
 PASSWORDS = {"root": "rp", "reader": "a", "writer": "b", "exact": "c", "plain": "d", "both": "e"}
 CALLERS = ("nobody", "root", "reader", "writer", "exact", "plain", "both", "wrong password",
            "ghost", "no scheme", "no base64", "no colon", "empty header")
 FEW_CALLERS = ("nobody", "both", "ghost", "no base64")
-# These are asked everything, others every second question.
+# These callers send every request. The other callers send every second request.
 THOROUGH = ("nobody", "root", "reader")
 
 
@@ -19,12 +18,12 @@ def role(name, **more):
 
 
 def kv(read=None, write=None):
-    """Permissions; what is None is left out."""
+    """Returns a set of permissions, without the arguments that are None."""
     lists = {"read": read, "write": write}
     return {"kv": {name: value for name, value in lists.items() if value is not None}}
 
 
-# Before authentication is on, by everybody.
+# Requests that any client may send before authentication is enabled.
 MANAGEMENT = [
     ("GET", "/v2/auth"), ("GET", "/v2/auth/"), ("GET", "/v2/auth/x"), ("GET", "/v2/auth/enable"),
     ("HEAD", "/v2/auth/enable"), ("POST", "/v2/auth/enable"), ("PUT", "/v2/auth/enable"),
@@ -82,7 +81,7 @@ SETUP = [
     ("PUT", "/v2/keys/f?value=1"), ("PUT", "/v2/keys/top?value=1"),
 ]
 
-# What each caller asks while authentication is on.
+# The requests that each caller sends while authentication is enabled.
 QUESTIONS = [
     ("GET", "/v2/keys"), ("GET", "/v2/keys/"), ("GET", "/v2/keys?recursive=true"),
     ("GET", "/v2/keys/?recursive=true"), ("GET", "/v2/keys/r"), ("GET", "/v2/keys/r/"),
@@ -105,7 +104,7 @@ QUESTIONS = [
     ("GET", "/v2/machines"), ("GET", "/version", "status only"),
 ]
 
-# What the end brings, by root unless it says who.
+# The final requests. root sends them, unless a row names another caller.
 END = [
     role("guest", revoke=kv(["/*"])), ("nobody", "GET", "/v2/keys/r/a"),
     ("nobody", "PUT", "/v2/keys/top?value=3"), role("guest", grant=kv(["/r/*"])),

@@ -1,6 +1,6 @@
-"""Who may do what over the v3 API: every row is asked by every one of the callers, of the reference
-and of ours. Roles: `reader` reads [k, m) and the key p, `writer` reads and writes [k, l) and writes
-the key w; `odd` holds ranges that open nothing."""
+"""Request table: permissions of the v3 API. Every caller sends every row to the reference and to
+our member. The role `reader` reads [k, m) and the key p. `writer` reads and writes [k, l), and
+writes the key w. `odd` has ranges that contain no key."""
 
 from v3_cases import case, delete, get, op_delete, op_get, op_put, op_txn, put, txn, when
 
@@ -38,7 +38,7 @@ SETUP = [
     case("AuthStatus"), case("AuthEnable"), case("AuthEnable"),
 ]
 
-# What each caller asks; nothing here changes what a later caller may do.
+# The requests that each caller sends. None of them changes what a later caller may do.
 QUESTIONS = [
     get("k1"), get("l1"), get("p"), get("w"), get("z"), get("nothing"), get(""),
     get("k", range_end="l"), get("k", range_end="m"), get("k", range_end="n"),
@@ -87,10 +87,10 @@ QUESTIONS = [
     case("Downgrade", action="VALIDATE", version="3.4"),
 ]
 
-# Left to callers that may not: it would change the cluster.
+# Only callers without permission send these requests, which would change the cluster.
 NOT_FOR_ROOT = ("MemberAdd",)
 
-# What the token of somebody is worth after the rules have changed.
+# Changes of users and roles, followed by requests with the tokens from before the change.
 CHANGES = [
     ("root", case("UserChangePassword", name="reader", password="new")),
     ("reader", get("k1")), ("both", get("k1")),

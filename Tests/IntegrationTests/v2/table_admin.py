@@ -1,12 +1,12 @@
-"""Request table: members, machines, statistics, health, version and the paths around them. The
-member under test is alone: changes that succeed are compared in test_membership.py."""
+"""Request table: members, machines, statistics, health, version and similar paths. The cluster has one member, so
+successful membership changes are compared in test_membership.py."""
 
 from cases import Case, typed
 
 OTHER = "ffffffffffffff01"
 
 
-# Only status and shape are compared where the words name Go's types.
+# If a message names types of Go, only the status and the structure are compared.
 GO = "words of Go's JSON parser"
 
 

@@ -1,5 +1,5 @@
-"""Request table: reads, listings, hidden nodes, parameters good and bad, and the HTTP around them
-(forms, multipart, methods, HEAD, OPTIONS, redirects, CORS)."""
+"""Request table: reads, listings, hidden nodes, valid and invalid parameters, and details of HTTP (forms, multipart,
+methods, HEAD, OPTIONS, redirects, CORS)."""
 
 from cases import Case, delete, get, head, multipart, post, put, typed
 

@@ -1,5 +1,5 @@
-"""The client port itself: HTTP/2 in clear text, IPv6, unix sockets, several listeners, the ports of
-old, expectations, HEAD, connection reuse, CORS and host checks by flag."""
+"""The client port: cleartext HTTP/2, IPv6, Unix sockets, several listeners, the legacy ports, `Expect`, HEAD,
+connection reuse, and the flags for CORS and host checks."""
 
 import json
 import os
@@ -51,7 +51,7 @@ def test_http2_by_curl(member):
 
 @only_ours
 def test_http2_large_bodies(member, tmp_path):
-    """Bodies beyond the flow-control windows, both ways."""
+    """The bodies exceed the flow-control windows in both directions."""
     path = tmp_path / "form"
     path.write_text("value=" + "x" * 1_000_000)
     url = member.client + "/v2/keys/h2large"
@@ -62,7 +62,7 @@ def test_http2_large_bodies(member, tmp_path):
 
 @only_ours
 def test_http2_watch(member):
-    """A long poll as a stream; its event ends it."""
+    """A long poll is one stream, which ends with its event."""
     index = member.put("/h2watch", "1").json()["node"]["modifiedIndex"]
     url = f"{member.client}/v2/keys/h2watch"
     text = curl(*HTTP2, f"{url}?wait=true&waitIndex={index}")
@@ -72,12 +72,12 @@ def test_http2_watch(member):
 @only_ours
 @pytest.mark.skipif(not shutil.which("nghttp"), reason="needs nghttp (nghttp2-client)")
 def test_http2_by_nghttp(member):
-    """Another implementation, a hundred streams at once."""
+    """A second implementation of HTTP/2 opens a hundred streams at once."""
     member.put("/ng", "nghttp")
     done = harness.run(["nghttp", "-n", "-s", "-m", "100", member.client + "/v2/keys/ng"])
     assert done.returncode == 0, done.stderr
     assert done.stdout.count(" 200 ") >= 100, done.stdout[-2000:]
-    # A wait that is answered from history, beside reads of the tree and of the cluster.
+    # A watch that is served from the history runs together with reads of keys and of the cluster.
     index = member.get("/ng").json()["node"]["modifiedIndex"]
     url = member.client + "/v2/keys/ng"
     done = harness.run(["nghttp", url, f"{url}?wait=true&waitIndex={index}", url + "?quorum=true"])
@@ -120,7 +120,7 @@ def test_unix_socket(kind):
 
 
 def test_several_ports():
-    """2379 and 4001 for clients, 2380 and 7001 for peers, as old installations have it."""
+    """Old installations listen on 2379 and 4001 for clients, and on 2380 and 7001 for peers."""
     ports = [harness.free_port() for _ in range(4)]
     clients = f"http://127.0.0.1:{ports[0]},http://127.0.0.1:{ports[1]}"
     peers = f"http://127.0.0.1:{ports[2]},http://127.0.0.1:{ports[3]}"
@@ -154,7 +154,7 @@ def test_expect_continue(member):
             assert wire.head().status == 100
             wire.send(body)
             assert wire.response().status == 201
-    # A client that does not wait, and one whose request goes nowhere: refused before or after.
+    # One client sends its body without waiting. Another uses an unknown path, and is rejected before or after its body.
     with rawhttp.Wire(member.address) as wire:
         wire.send(rawhttp.encode("PUT", "/v2/keys/expect0", fields, body))
         assert wire.response().json()["node"]["value"] == "expected"
@@ -173,7 +173,7 @@ def test_expect_continue(member):
 
 @pytest.mark.smoke
 def test_connection_reuse(member):
-    """HEAD, errors and empty answers leave the connection usable; `close` closes it."""
+    """HEAD, errors and empty responses leave the connection usable; `close` closes it."""
     member.put("/reuse", "1")
     with rawhttp.Wire(member.address) as wire:
         for method, target, status in [
@@ -217,8 +217,8 @@ FLAGS = {
 
 @pytest.mark.parametrize("name", FLAGS)
 def test_cors_and_hosts(reference, name):
-    """The same answers as the reference with the same flag, for known and unknown names. Only an
-    origin that is not listed differs: the reference serves it."""
+    """With the same flag, known and unknown names get the same responses as from the reference. The only difference is
+    an origin that is not listed, which the reference serves."""
     cases = []
     for origin in ORIGINS:
         for host in ("localhost:2379", "good.example", "evil.example:80", "127.0.0.1"):

@@ -1,6 +1,5 @@
-"""Our member and a reference etcd side by side: the same name, token and advertised URLs give them
-the same ids, so every answer to the same requests must be the same, byte for byte. All differences
-are printed at the end, not only the first."""
+"""Compares our member with a reference etcd. The same name, token and advertised URLs give them the same IDs, so their
+responses must be equal byte for byte. All differences are printed at the end, not only the first."""
 
 import re
 import time
@@ -17,7 +16,7 @@ from twins import Pair
 pytestmark = pytest.mark.release("3.5")
 
 # What may differ, and why. Everything else is a bug. (pattern over "METHOD target", mode, reason)
-LEGITIMATE = [
+KNOWN_DIFFERENCES = [
     (r"^(GET|HEAD) /version$", "shape",
      "reference is 3.4.23; we call ourselves another release"),
     (r"^(GET|HEAD) /health$", "ignore",
@@ -34,14 +33,14 @@ LEGITIMATE = [
 
 def mode_of(case):
     text = f"{case.method} {case.target}"
-    for pattern, mode, _ in LEGITIMATE:
+    for pattern, mode, _ in KNOWN_DIFFERENCES:
         if re.match(pattern, text):
             return mode
     return case.strict
 
 
 def run_table(pair, cases):
-    """Sends every case to both; returns the differences as text."""
+    """Sends every case to both members, and returns the differences as text."""
     found = []
     drift = compare.Drift()
     for number, case in enumerate(cases):
@@ -65,7 +64,7 @@ TABLES = {"writes": table_writes.CASES, "reads": table_reads.CASES, "admin": tab
 
 
 @pytest.mark.parametrize("table", TABLES)
-def test_same_answers(reference, table):
+def test_same_responses(reference, table):
     cases = TABLES[table]
     with Pair(reference) as pair:
         found = run_table(pair, cases)
@@ -75,7 +74,7 @@ def test_same_answers(reference, table):
 
 
 def test_same_counters(reference):
-    """After the same requests the statistics of the store agree to the last counter."""
+    """After the same requests, all counters of the store are equal."""
     cases = [case for case in table_writes.CASES if not case.after and b"ttl=1" not in
              (case.body or b"")]
     with Pair(reference) as pair:
@@ -92,12 +91,12 @@ def test_same_counters(reference):
             found = {name: member.request("GET", "/v2/stats/store").json()
                      for name, member in members.items()}
             assert list(found["reference"]) == list(found["ours"])
-            # The reference looks for its switch of authentication in the store with every request.
+            # For every request, the reference reads from the store whether authentication is enabled.
             for each in found.values():
                 del each["getsSuccess"], each["getsFail"]
             return found
 
-        # What has a time to live ends on one of them half a second before the other.
+        # A key with a TTL can expire half a second earlier on one member than on the other.
         for _ in range(20):
             found = counters()
             if found["reference"] == found["ours"]:
@@ -107,7 +106,7 @@ def test_same_counters(reference):
 
 
 def test_identity(reference, start):
-    """Where releases differ by design: the shapes that monitoring relies on."""
+    """These responses differ between releases by design, but keep the structure that monitoring relies on."""
     member = start()
     version = member.request("GET", "/version")
     assert list(version.json()) == ["etcdserver", "etcdcluster"]

@@ -1,5 +1,5 @@
-"""Debian's etcdctl with the v2 API: every command against the reference and against ours; output
-and exit code must be equal after URLs and ids are taken out."""
+"""Runs every v2 command of Debian's etcdctl against the reference and against our member. The output and the exit code
+must be equal, apart from URLs and IDs."""
 
 import os
 import re
@@ -26,7 +26,7 @@ def endpoints(members):
 
 
 def etcdctl(members, *words, seconds=30):
-    """(exit code, output) with URLs, ids and times replaced by words."""
+    """Returns the exit code and the output, with placeholders for URLs, IDs and times."""
     done = harness.run([ETCDCTL, "--endpoints", endpoints(members), *words], seconds, ENVIRONMENT)
     return done.returncode, tidy(members, done.stdout + done.stderr)
 
@@ -39,7 +39,7 @@ def tidy(members, text):
 
 @pytest.fixture(scope="module")
 def servers(reference):
-    """One member of each kind."""
+    """A member of the reference and one of our program."""
     pair = []
     try:
         for binary in (reference, harness.OURS):
@@ -52,7 +52,7 @@ def servers(reference):
 
 
 def same(servers, *script):
-    """Runs the commands in turn on each; returns the outputs, which must agree."""
+    """Runs the commands against each member, and returns the outputs, which must be equal."""
     theirs, ours = ([etcdctl([server], *command) for command in script] for server in servers)
     assert ours == theirs
     return ours
@@ -111,7 +111,7 @@ def test_remove(servers):
 
 
 def registered(server, count):
-    """Waits until a watcher of etcdctl has arrived."""
+    """Waits until the member has registered the watch of etcdctl."""
     harness.eventually(
         lambda: server.request("GET", "/v2/stats/store").json()["watchers"] == count, 10,
         "the watcher")
@@ -137,7 +137,7 @@ def test_watch(servers):
 
 
 def lines_of_forever(server, words, changes, count):
-    """Output of a command that never ends, until it has printed `count` lines."""
+    """Returns the first `count` lines of a command that never ends."""
     process = subprocess.Popen(
         [ETCDCTL, "--endpoints", server.client, *words], stdout=subprocess.PIPE, text=True,
         env={**os.environ, **ENVIRONMENT})
@@ -146,7 +146,7 @@ def lines_of_forever(server, words, changes, count):
         lines = []
         for change in changes:
             change()
-            # The next change only after this one was shown: etcdctl watches anew each time.
+            # Waits until this change is shown, because etcdctl creates a new watch after each event.
             lines.append(process.stdout.readline())
             while len(lines) < count and change is changes[-1]:
                 lines.append(process.stdout.readline())
@@ -178,7 +178,7 @@ def test_cluster_health_and_list(servers):
 
 
 def member_changes(binary):
-    """Health, list, add, update and remove in a cluster of three."""
+    """Checks the health of a cluster of three, and lists, adds, updates and removes members."""
     outputs = []
     # On a busy machine, a shorter timeout lets an election interrupt one of the commands.
     with harness.Cluster(3, [binary] * 3, flags=["--election-timeout", "3000"]) as cluster:
@@ -191,9 +191,9 @@ def member_changes(binary):
             text = text.replace(added_url, "ADDED").replace(other_url, "OTHER")
             lines = [re.sub(r"isLeader=\w+", "isLeader=?", line) for line in text.splitlines()]
             if code:
-                # Errors name the endpoints in the order in which they were tried: a random one.
+                # Errors name the endpoints in the random order in which they were tried.
                 lines = [re.sub(r"CLIENT\d", "CLIENT", line) for line in lines]
-            # Members are listed in the order of ids, which a run does not determine.
+            # Members are listed in the order of their IDs, which differ from run to run.
             if words[0] == "cluster-health" or words[1:] == ("list",):
                 lines.sort()
             if words[1:2] == ("add",):
@@ -216,10 +216,10 @@ def member_changes(binary):
         command("cluster-health")
         command("member", "list")
         settled("member", "add", "late", added_url)
-        # The message carries the id of the new member, which only the API tells in full.
+        # The message carries the ID of the new member, which only the API tells in full.
         late = next(m["id"] for m in members[0].members() if m["peerURLs"] == [added_url])
         command("member", "list")
-        # The reasons differ: etcd 3.4 adds no member while one is down, ours as 3.5 if most are up.
+        # The reasons differ: etcd 3.4 adds no member while one is down. Our member, like 3.5, needs only a quorum.
         command("member", "add", "twice", added_url)
         assert outputs.pop()[1] == 1
         settled("member", "update", late, other_url)

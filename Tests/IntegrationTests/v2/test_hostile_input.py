@@ -1,5 +1,5 @@
-"""Clients that do not play by the rules. Whatever comes: an error or a closed connection, the next
-client is served, memory stays bounded, and nothing that was not a request gets executed."""
+"""Clients that violate the protocol. Each gets an error or a closed connection. The next client is served, memory stays
+bounded, and only valid requests are executed."""
 
 import os
 import random
@@ -12,7 +12,7 @@ import pytest
 import harness
 import rawhttp
 
-# Room for buffers and for the allocator; a leak per connection or per byte is far beyond it.
+# Room for buffers and for the allocator. A leak per connection or per byte would far exceed it.
 GROWTH_KIB = 96 * 1024
 CONNECTIONS = 10_000
 OPEN_AT_ONCE = 1_000
@@ -30,8 +30,8 @@ def member():
 
 
 @pytest.fixture(autouse=True)
-def still_well(member):
-    """After every attack: alive, serving, the key untouched, memory in bounds."""
+def still_healthy(member):
+    """Checks after every attack that the member serves, that the key is unchanged, and that memory is bounded."""
     before = member.memory_kib()
     yield
     assert member.alive(), f"the member died\n{member.log_tail()}"
@@ -41,7 +41,7 @@ def still_well(member):
 
 
 def status_of(answer):
-    """The status of the first answer, 0 when the connection was just closed."""
+    """Returns the status of the first response, or 0 if the connection was closed without one."""
     return int(answer.split(b" ", 2)[1]) if answer.startswith(b"HTTP/1.") else 0
 
 
@@ -114,8 +114,8 @@ def test_bad_framing(member, name):
 ], ids=["length and unknown", "two codings", "control before coding", "space", "bare return"])
 @pytest.mark.smoke
 def test_smuggling(member, head):
-    """Two readers must not find different ends of a body: such requests are refused, and what
-    follows on the connection is not executed."""
+    """A request is rejected if two parsers could disagree on the end of its body. The bytes that follow on the
+    connection are not executed."""
     data = b"POST /v2/keys/queue HTTP/1.1\r\nHost: x\r\n" + head + b"\r\n0\r\n\r\n" + SMUGGLED
     answer = rawhttp.exchange(member.address, data, 1)
     assert status_of(answer) in (0, *range(400, 600)), answer[:300]
@@ -123,7 +123,7 @@ def test_smuggling(member, head):
 
 
 def test_length_and_chunked(member):
-    """Both: chunked wins or the request is refused; the length must not decide."""
+    """With both headers, the chunked encoding applies or the request is rejected. Content-Length must not decide."""
     data = (b"PUT /v2/keys/both HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n"
             b"Transfer-Encoding: chunked\r\nContent-Type: application/x-www-form-urlencoded\r\n\r\n"
             b"7\r\nvalue=v\r\n0\r\n\r\n")
@@ -148,7 +148,7 @@ def test_many_header_fields(member):
 
 
 def test_endless_header(member):
-    """A header that never ends is refused while it comes, not collected for ever."""
+    """A header that never ends is rejected while it arrives, and is not buffered without limit."""
     with rawhttp.Wire(member.address, 5) as wire:
         try:
             wire.send(b"GET /v2/keys HTTP/1.1\r\nHost: x\r\n")
@@ -162,7 +162,7 @@ def test_endless_header(member):
 
 
 def test_large_body(member):
-    """A body beyond every limit: refused or read away, not kept."""
+    """A body that exceeds every limit is rejected or discarded, and not kept in memory."""
     piece = b"x" * 1_000_000
     with rawhttp.Wire(member.address, 10) as wire:
         try:
@@ -177,7 +177,7 @@ def test_large_body(member):
 
 
 def test_slow_headers(member):
-    """A byte now and then on a hundred connections, while others are served."""
+    """A hundred connections send their headers very slowly, while other clients are served."""
     slow = [rawhttp.Wire(member.address) for _ in range(100)]
     try:
         for byte in b"GET /v2/keys HTTP/1.1\r\nX":
@@ -194,7 +194,7 @@ def test_slow_headers(member):
 
 @pytest.mark.smoke
 def test_pipelining(member):
-    """Answers in the order of the requests, errors and bodies included."""
+    """Responses have the order of the requests, also with errors and bodies."""
     requests = []
     for number in range(100):
         headers, body = rawhttp.form_of({"value": str(number)})
@@ -218,7 +218,7 @@ def test_byte_by_byte(member):
 
 
 def test_half_close(member):
-    """A client that says it will send no more still gets its answer."""
+    """A client that closes its sending side still gets its response."""
     answer = rawhttp.exchange(member.address, rawhttp.encode("GET", "/v2/keys/victim"), 5, True)
     assert b'"value":"safe"' in answer
     cut = rawhttp.encode("PUT", "/v2/keys/cut", [
@@ -228,7 +228,7 @@ def test_half_close(member):
 
 
 def test_reset(member):
-    """Connections that vanish with a reset at every stage."""
+    """Clients reset their connections at every stage of a request."""
     for data in (b"", b"GET /v2", rawhttp.encode("GET", "/v2/keys/victim"),
                  rawhttp.encode("GET", "/v2/keys/nothing?wait=true"),
                  rawhttp.encode("GET", "/v2/keys/victim") * 200):
@@ -238,8 +238,8 @@ def test_reset(member):
                 wire.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
 
 
-def test_reader_that_does_not_read(member):
-    """Asks for much and reads nothing: the member must not queue it all."""
+def test_client_that_does_not_read(member):
+    """A client requests much data and reads nothing. The member must not queue all of it."""
     for number in range(20):
         member.put(f"/much/{number}", "x" * 100_000)
     request = rawhttp.encode("GET", "/v2/keys/much?recursive=true")
@@ -254,7 +254,7 @@ def test_reader_that_does_not_read(member):
 
 
 def test_connections_come_and_go(member):
-    """Ten thousand, a thousand at a time, some idle, some with half a request."""
+    """Opens ten thousand connections, a thousand at a time. Some are idle, and some send half a request."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft < OPEN_AT_ONCE * 2:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, OPEN_AT_ONCE * 4), hard))
@@ -272,7 +272,7 @@ def test_connections_come_and_go(member):
         for wire in wires:
             wire.close()
     harness.eventually(lambda: len(os.listdir(f"/proc/{member.pid}/fd")) < files + 50, 20,
-                       "descriptors given back")
+                       "closed descriptors")
 
 
 def frame(kind, flags, stream, payload=b""):
@@ -310,7 +310,7 @@ def test_http2_garbage(member, name):
 
 
 def test_random_bytes(member):
-    """Seeded noise, some of it behind a good start."""
+    """Sends seeded random bytes, sometimes after the valid beginning of a request."""
     noise = random.Random(harness.SEED)
     starts = [b"", b"GET /v2/keys HTTP/1.1\r\n", PREFACE,
               b"POST /v2/members HTTP/1.1\r\nHost: x\r\n"]
@@ -326,7 +326,7 @@ def test_random_bytes(member):
 
 
 def test_peer_port(member):
-    """The same on the port where members talk: no entry without a raft message."""
+    """Invalid input on the peer port also gets an error or a closed connection."""
     address = harness.address_of(member.peer)
     for data in [*GARBAGE.values(),
                  rawhttp.encode("POST", "/raft", [], b"\xff" * 1000),

@@ -1,5 +1,5 @@
-"""python-etcd 0.4.5, the client library most programs of the v2 time use: reads, writes, watches,
-the lock recipe, an election, members and statistics."""
+"""python-etcd 0.4.5, the client library of most v2 programs: reads, writes, watches, the lock recipe, an election,
+members and statistics."""
 
 import threading
 import time
@@ -126,7 +126,7 @@ def test_eternal_watch(cluster, client):
 
 
 def test_lock(cluster):
-    """Six contenders through three members: never two holders, everybody gets it once."""
+    """Six clients compete through three members. Each gets the lock once, and no two hold it at the same time."""
     holders, order, errors = [], [], []
 
     def contend(number):
@@ -157,8 +157,8 @@ def test_lock_without_waiting(cluster):
 
 
 def test_election(cluster):
-    """The usual recipe (0.4.5 has none of its own): create with a TTL, keep it by refreshing,
-    followers watch and try again when the key goes."""
+    """Uses the usual recipe, because 0.4.5 has none. The leader creates a key with a TTL and refreshes it. The other
+    candidates watch the key, and retry when it disappears."""
     key = "/election/leader"
     terms = []
     resign = threading.Event()
@@ -187,7 +187,7 @@ def test_election(cluster):
 
 
 def safe(action):
-    """Repeats a campaign that lost a race: the key went between the refusal and the read."""
+    """Retries a campaign if the key has disappeared between the rejected write and the read."""
     while True:
         try:
             return action()
@@ -209,7 +209,7 @@ def test_cluster_information(cluster, client):
 
 
 def test_reconnect(cluster):
-    """A client that knows all members goes on when the one it talks to is killed."""
+    """A client that knows all members continues when its current member is killed."""
     hosts = tuple(member.address for member in cluster.members)
     client = etcd.Client(host=hosts, allow_reconnect=True, read_timeout=5)
     client.write("/reconnect", "1")

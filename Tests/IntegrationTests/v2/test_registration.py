@@ -1,6 +1,5 @@
-"""The tutorial's use of all this: a service keeps a key alive with a TTL, another process watches
-it. The watcher learns of the death, and never before the deadline of the last refresh, also when the
-leader dies in between."""
+"""Service registration as in the tutorial: a service refreshes a key with a TTL, and another process watches it. The
+watcher sees the key expire, but never before the deadline of the last refresh, even if the leader fails."""
 
 import datetime
 import multiprocessing
@@ -19,8 +18,8 @@ CLOCK_STEP_SECONDS = 0.01
 
 
 def register(addresses, key, ttl, beats, pause, reports):
-    """The service: announces itself, refreshes a few times, then dies without a word. Reports the
-    time span in which its last refresh was accepted."""
+    """Acts as the service: registers, refreshes a few times, and stops without deleting its key. Reports the time span
+    in which its last refresh was accepted."""
     def put(fields):
         for attempt in range(200):
             address = addresses[attempt % len(addresses)]
@@ -67,15 +66,15 @@ def begin(members, key, ttl, beats, pause):
 
 
 def check_times(span, event, at):
-    """The key has kept the deadline of its last refresh, which was set between the sending and the
-    response, and the event has arrived at `at`, not before it."""
+    """Asserts that the key has kept the deadline of its last refresh, which was set between the request and the
+    response. The event has arrived at the time `at`, which must not be before that deadline."""
     sent, answered = span
     deadline = datetime.datetime.fromisoformat(event["prevNode"]["expiration"]).timestamp()
     assert sent - CLOCK_STEP_SECONDS <= deadline - TTL_SECONDS <= answered + CLOCK_STEP_SECONDS
     assert at >= deadline - CLOCK_STEP_SECONDS, "expired before its deadline"
 
 
-def test_death_is_noticed(cluster):
+def test_watcher_notices_a_failed_service(cluster):
     service, reports = begin(cluster.members, "/services/web", TTL_SECONDS, beats=2, pause=1.0)
     with Watch(cluster.members[1], "/services", "&recursive=true", timeout=120) as watch:
         event = watch.event()
@@ -87,7 +86,7 @@ def test_death_is_noticed(cluster):
     check_times(span, event, at)
 
 
-def test_survives_the_leader(cluster):
+def test_registration_survives_a_leader_failure(cluster):
     """The leader is killed while the key lives: the new leader keeps the deadline."""
     leader = cluster.leader()
     observers = cluster.followers()
@@ -103,9 +102,8 @@ def test_survives_the_leader(cluster):
     check_times(span, event, at)
 
 
-def test_death_with_the_leader(cluster):
-    """Service and leader die together: the expiry comes from a leader that has to be elected first,
-    and all members agree on it."""
+def test_service_and_leader_fail_together(cluster):
+    """A newly elected leader expires the key, and all members agree on the expiry."""
     leader = cluster.leader()
     observer = cluster.followers()[0]
     before = time.time()

@@ -1,6 +1,5 @@
-"""The tutorial as people type it: three members on three loopback addresses with the
-well-known ports, formed in both ways, then the same curl commands. Our transcript must equal the
-reference's after ids, indexes and times are taken out."""
+"""Follows the tutorial: three members on three loopback addresses with the well-known ports are bootstrapped in both
+ways, and get the same curl commands. Our transcript must equal the reference's, apart from IDs, indexes and times."""
 
 import json
 import os
@@ -58,7 +57,7 @@ def as_variables(settings):
 
 
 def as_file(settings, path):
-    """The configuration file of the packages: headings, comments, quotes."""
+    """Returns the configuration file of the packages: headings, comments, quotes."""
     lines = ["# [member]"]
     for name, value in as_variables(settings).items():
         if name == "ETCD_INITIAL_ADVERTISE_PEER_URLS":
@@ -84,8 +83,8 @@ def launch(member, how):
         member.start(command=["--config-file", path])
 
 
-def form_static(binary, how):
-    """All three name each other and start with state `new`."""
+def bootstrap_static(binary, how):
+    """Starts three members that name each other, with the state `new`."""
     members = [tutorial_member(number, binary) for number in range(3)]
     listing = ",".join(f"{m.name}={m.peer}" for m in members)
     try:
@@ -100,8 +99,8 @@ def form_static(binary, how):
     return members, []
 
 
-def form_one_by_one(binary, how):
-    """The first alone; the others are announced by POST /v2/members and start with `existing`."""
+def bootstrap_one_by_one(binary, how):
+    """Starts one member. The other members are added by POST /v2/members, and start with the state `existing`."""
     members, answers = [], []
     try:
         for number in range(3):
@@ -121,7 +120,7 @@ def form_one_by_one(binary, how):
 
 
 def announce(first, member):
-    """`curl -XPOST` as in the tutorial; refused until the running members are healthy."""
+    """Adds a member with `curl -XPOST`, as in the tutorial. That is rejected until the running members are healthy."""
     def post():
         text = curl(first.client + "/v2/members", "-XPOST", "-H", "Content-Type: application/json",
                     "-d", json.dumps({"peerURLs": [member.peer]}))
@@ -141,7 +140,7 @@ def curl(url, *options):
 
 
 def transcript(members, answers):
-    """What the tutorial shows, with ids named by their member and indexes counted from here."""
+    """Returns the outputs of the tutorial, with the names of members for IDs, and with relative indexes."""
     for member in members:
         harness.eventually(
             lambda m=member: len(m.members()) == 3 and all(x["clientURLs"] for x in m.members()),
@@ -153,7 +152,7 @@ def transcript(members, answers):
     names = {m["id"]: m["name"] for m in members[0].members()}
     base = int(members[0].get("/").header("X-Etcd-Index"))
     key = "/v2/keys/message"
-    # Listed in the order of ids, which contain the time when a member was added.
+    # Members are listed in the order of their IDs, which depend on the time when they were added.
     listed = sorted(json.loads(listings[0])["members"], key=lambda m: m["name"])
     lines = [json.dumps(m) for m in listed]
     lines += answers
@@ -177,17 +176,17 @@ def tidy(text, names, base):
     return harness.HEX_ID.sub(lambda m: names.get(m[0], m[0]), text)
 
 
-FORMS = {"static": form_static, "one by one": form_one_by_one}
+BOOTSTRAPS = {"static": bootstrap_static, "one by one": bootstrap_one_by_one}
 
 
 @one_at_a_time
-@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize("form", BOOTSTRAPS)
 @pytest.mark.long_except("static")
 @pytest.mark.smoke
 def test_tutorial(ports, form):
     seen = []
     for binary in (ETCD34_OR_35, harness.OURS):
-        members, answers = FORMS[form](binary, "flags")
+        members, answers = BOOTSTRAPS[form](binary, "flags")
         try:
             seen.append(transcript(members, answers))
         finally:
@@ -199,11 +198,11 @@ def test_tutorial(ports, form):
 @one_at_a_time
 @pytest.mark.parametrize("how", ["one dash", "variables", "file"])
 @pytest.mark.smoke
-def test_other_ways_to_say_it(ports, how):
-    """One dash, ETCD_ variables, and the KEY=VALUE file of the packages."""
+def test_other_forms_of_configuration(ports, how):
+    """Uses flags with one dash, ETCD_ variables, and the KEY=VALUE file of the packages."""
     if how == "file" and harness.TESTING_REFERENCE:
         pytest.skip("etcd itself does not read KEY=VALUE files")
-    members, _ = form_static(harness.OURS, how)
+    members, _ = bootstrap_static(harness.OURS, how)
     try:
         curl(members[0].client + "/v2/keys/message", "-XPUT", "-d", "value=Hello world")
         for member in members:
@@ -221,7 +220,7 @@ def test_second_member_as_printed():
         wrong.initial_cluster = f"autumn-client1={wrong.peer}"
         wrong.start()
         assert wrong.wait_exit() == 1
-        # The first line is the harness's own: the command.
+        # The first line is the command, which the harness writes.
         assert "autumen-client1" in wrong.log().split("\n", 1)[1]
     finally:
         wrong.close()

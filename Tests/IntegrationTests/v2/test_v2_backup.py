@@ -18,7 +18,7 @@ def backup(member, directory, *flags):
 
 
 def restored(directory):
-    """The keys below /k in a new cluster that starts from a copy."""
+    """Returns the keys below /k in a new cluster that starts from a copy."""
     copy = harness.Member("infra0", directory=str(directory))
     with contextlib.closing(copy):
         assert_recovered([copy.start(extra=["--force-new-cluster"])], {})
@@ -42,7 +42,7 @@ def test_idle_member(start, tmp_path, flags):
 
 @pytest.mark.smoke
 def test_killed_member(start, tmp_path):
-    """The keys are only in the log then."""
+    """After a kill, the keys are only in the WAL."""
     member = start()
     member.put("/k/0", "v")
     member.put("/other", "v")

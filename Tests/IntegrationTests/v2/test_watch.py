@@ -1,6 +1,5 @@
-"""Watching: long polls, history, streams, recursion, hidden keys, removal of directories. Where the
-reference defines the answer, both members go through the same scenario and the events must be equal
-byte for byte."""
+"""Watches of the v2 API: long polls, history, streams, recursion, hidden keys and deleted directories. Where the
+reference defines the response, both members run the same scenario, and the events must be equal byte for byte."""
 
 import pytest
 
@@ -15,7 +14,7 @@ pytestmark = pytest.mark.release("3.5")
 
 HISTORY = 1000
 
-# etcd 3.5.1 responds to that with an internal error, so these tests need 3.4.
+# etcd 3.5.1 responds to the update of a directory with an internal error, so these tests need 3.4.
 updates_a_directory = pytest.mark.usefixtures("reference")
 
 
@@ -26,7 +25,7 @@ def twins():
 
 
 def events(watch, count):
-    """The bytes of `count` events, without times."""
+    """Returns the bytes of `count` events, without times."""
     texts = []
     for _ in range(count):
         answer = rawhttp.Response("", [])
@@ -116,7 +115,7 @@ def test_create_in_order(twins):
 
 @pytest.mark.smoke
 def test_history(twins):
-    """waitIndex in the past answers at once with the first change at or after it."""
+    """A waitIndex in the past returns at once with the first change at or after that index."""
     def scenario(member):
         first = member.put("/history/k", "1").json()["node"]["modifiedIndex"]
         member.put("/history/other", "x")
@@ -134,7 +133,7 @@ def test_history(twins):
 
 @pytest.mark.smoke
 def test_future_index(twins):
-    """An index ahead of the store waits, and fires at the first change at or after it."""
+    """A watch with a future index waits for the first change at or after that index."""
     def scenario(member):
         now = member.put("/future/k", "0").json()["node"]["modifiedIndex"]
         with Watch(member, "/future/k", f"&waitIndex={now + 2}") as watch:
@@ -156,7 +155,7 @@ def test_zero_index_means_next(twins):
 
 
 def test_cleared_history(twins):
-    """More than a thousand changes ago is gone: 401 with both indexes."""
+    """The history keeps a thousand changes. An older index gets the error 401 with both indexes."""
     def scenario(member):
         with rawhttp.Wire(member.address) as wire:
             headers, body = rawhttp.form_of({"value": "x"})
@@ -186,8 +185,7 @@ def test_stream(twins):
 
 @pytest.mark.smoke
 def test_stream_from_the_past(start):
-    """The reference answers with one event and then stays silent; we go on with the history and
-    with what happens next."""
+    """The reference sends one event and then nothing. Our member continues with the history and with new events."""
     if harness.TESTING_REFERENCE:
         pytest.skip("the reference stays silent after one event of the past")
     member = start()
@@ -216,7 +214,7 @@ def test_recursive_and_not(twins):
 
 @pytest.mark.smoke
 def test_hidden(twins):
-    """A hidden key is not seen from above, but by its own watchers and those below the `_`."""
+    """A watch on a parent does not see a hidden key. A watch on the key itself, or below the `_`, sees it."""
     def scenario(member):
         with Watch(member, "/hide", "&recursive=true") as above, \
                 Watch(member, "/hide/_h/k") as direct, \
@@ -241,8 +239,8 @@ def test_hidden_in_history(twins):
 
 @pytest.mark.parametrize("removal", ["delete", "expire"])
 @updates_a_directory
-def test_removal_of_a_directory(twins, removal):
-    """Watchers of keys inside get the event of the directory; keys that never were get none."""
+def test_deletion_of_a_directory(twins, removal):
+    """Watchers of keys in the directory get its event. Watchers of keys that never existed get none."""
     path = f"/removal-{removal}"
 
     def scenario(member):
@@ -271,7 +269,7 @@ def test_directory_replaced_in_history(twins):
     same(twins, scenario)
 
 
-def test_refresh_wakes_nobody(twins):
+def test_refresh_causes_no_event(twins):
     def scenario(member):
         first = member.put("/refresh/k", "1", ttl="300").json()["node"]["modifiedIndex"]
         with Watch(member, "/refresh/k") as live:
@@ -286,7 +284,7 @@ def test_refresh_wakes_nobody(twins):
 
 
 def test_many_watchers(start):
-    """Two hundred watchers of one key and fifty of their own: each gets its event, once."""
+    """200 watchers share one key, and 50 have a key each. Every watcher gets its event once."""
     member = start()
     shared = [Watch(member, "/many/shared") for _ in range(200)]
     own = [Watch(member, f"/many/own{n}") for n in range(50)]
@@ -303,7 +301,7 @@ def test_many_watchers(start):
 
 
 def test_closed_watchers_are_forgotten(start):
-    """The count of watchers goes back after clients hang up; nothing is kept for them."""
+    """The number of watchers drops after their clients disconnect, so the member keeps nothing for them."""
     member = start()
     for _ in range(3):
         watches = [Watch(member, "/hangup") for _ in range(50)]
@@ -327,8 +325,8 @@ def test_watch_on_every_member():
             watch.wire.close()
 
 
-def test_stop_ends_the_answer(start):
-    """A stopping member ends open waits; clients see an end, not a hang."""
+def test_stop_ends_the_response(start):
+    """A member that stops ends its open watches, so that clients do not hang."""
     member = start()
     with Watch(member, "/stopping", timeout=30) as watch:
         member.terminate()

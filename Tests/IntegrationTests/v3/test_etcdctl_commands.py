@@ -1,6 +1,5 @@
-"""Our etcdctl beside etcd's programs: the recorded outputs of 3.7.1 in testdata/releases, and live
-those of 3.5.1 and, for the v2 API, of Debian's 3.4. This file, called as a program with the directory
-of etcd 3.7.1, records them again."""
+"""Compares our etcdctl with etcd's: with the recorded outputs of 3.7.1 in testdata/releases, with a running 3.5.1, and
+for the v2 API with Debian's 3.4. To record the outputs again, run this file with the directory of etcd 3.7.1."""
 
 import contextlib
 import json
@@ -29,7 +28,7 @@ from v3_twins import Twins  # noqa: E402
 RECORD = recordings.FOLDER / "3.7.1/etcdctl.xz"
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd's server has no client")
 
-# Since 3.6 and 3.7.
+# Commands and flags that are new or have changed in 3.6 and 3.7.
 NEWER = """
 put a 1 | get a --stream | get "" --prefix --stream | get a --hex | put a 2 --prev-kv --hex
 get a --order DESCEND --stream | member list --hex | lease grant 500 --hex | lease list --hex
@@ -41,7 +40,7 @@ make-mirror | watch | watch --prefix a b | watch a -- | txn x | snapshot save a 
 get --nosuch | get -x | get --limit x a | get --limit 0x1 "" --from-key | get --limit | gett
 --endpoints= get a | --cert= get a | --cert x get a | --dial-timeout 1 get a | -w | --hex=x get a
 """
-# With an active alarm.
+# Commands that run while an alarm is active.
 ALARMS = "alarm list | endpoint health | put a 1 | endpoint status | alarm disarm | alarm list"
 TOPICS = ["", "alarm", "alarm disarm", "alarm list", "auth", "auth disable", "auth enable",
           "auth status", "check", "check datascale", "check perf", "compaction", "completion",
@@ -57,9 +56,9 @@ TOPICS = ["", "alarm", "alarm disarm", "alarm list", "auth", "auth disable", "au
 HELP = [line for topic in TOPICS for line in (f"{topic} --help", f"help {topic}")] + [
     "", "options", "help nosuch", "lease nosuch", "member"]
 FORMATS = ("simple", "json", "fields", "table", "protobuf")
-# Groups for which all are tested; otherwise the first three.
+# These groups are tested in all formats, and the other groups in the first three.
 ALL_FORMATS = {"state", "newer", "alarms"}
-# What depends on the time or on ids that the server chose.
+# Output that depends on the time, or on IDs that the server chose.
 LOOSE = [(re.compile(pattern), text) for pattern, text in [
     (r'("hash"|"Hash" ): ?\d+', r"\1:HASH"), (r"CLIENT0, \d+, (\d+)$", r"CLIENT0, HASH, \1"),
     (r"(CLIENT0 │) \d{6,} │", r"\1 HASH │"), (r"\b\d+%", "SHARE"), ("─+", "─"),
@@ -68,12 +67,12 @@ LOOSE = [(re.compile(pattern), text) for pattern, text in [
 ]]
 
 
-# Noise of the terminal, and the advice that ours adds to the error about an invalid value.
+# Noise of the terminal, and the advice that our etcdctl adds to the error about an invalid value.
 IGNORED = ("stty: ", "the value must be ")
 
 
 def as_json(value):
-    """The value as it is after it was recorded."""
+    """Returns the value as it would be read from a recording."""
     return json.loads(json.dumps(value))
 
 
@@ -90,7 +89,7 @@ def _replaced(line):
 
 
 def play(tool, server):
-    """The outputs of all lines, in their order."""
+    """Returns the outputs of all lines, in their order."""
     found = {}
     with recordings.serving(server) as alone:
         member = alone.members[0]
@@ -113,12 +112,12 @@ def play(tool, server):
                                                     memberID=77))
                 for number, words in enumerate(commands(text)):
                     if words == ["lease", "grant", "0"]:
-                        # Ends during the test.
+                        # This lease expires during the test.
                         continue
                     run(f"{name} {number}, {form}: {' '.join(words)}",
                         ["-w", form, *ctl_scripts.at(start, words)])
         for number, text in enumerate(TXNS):
-            # Conditions on leases let Go's program panic.
+            # Conditions on leases make etcd's etcdctl panic.
             if "lease(" not in text:
                 for form in FORMATS:
                     side.run(tool, "put", "t/k", "1")
@@ -136,7 +135,7 @@ def play(tool, server):
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory):
-    """Our program by the name of etcd's client."""
+    """Our program under the name of etcd's client."""
     path = tmp_path_factory.mktemp("ctl") / "etcdctl"
     path.symlink_to(harness.OURS)
     return str(path)
@@ -163,7 +162,7 @@ def outputs(program):
 @pytest.mark.parametrize("group", ["keys", "leases", "auth", "state", "newer", "alarms", "txn",
                                    "help", "streams"])
 def test_recorded(group, outputs, recorded):
-    """Every command in every format as by etcdctl 3.7.1."""
+    """Every command prints the same as etcdctl 3.7.1, in every format."""
     chosen = [label for label in recorded if label.startswith(group)]
     check([(label, recorded[label], outputs.get(label)) for label in chosen])
 
@@ -178,7 +177,7 @@ def check(outputs):
 
 @pytest.fixture(scope="module")
 def pair():
-    """Two members of ours with equal ids, one for each program."""
+    """Two members of ours with equal IDs, one for each program."""
     with Twins(reference=harness.OURS) as pair:
         yield pair
 
@@ -191,8 +190,8 @@ have35 = pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)
 @have35
 @pytest.mark.parametrize("group", ["keys", "leases", "auth"])
 @pytest.mark.long
-def test_3_5(group, pair, program):
-    """What has not changed since."""
+def test_same_as_3_5(group, pair, program):
+    """Compares the commands that have not changed since etcdctl 3.5."""
     lines = commands({"keys": KV + KV35, "leases": LEASES, "auth": AUTH}[group])
     found = []
     for form in ("simple", "json"):
@@ -216,7 +215,7 @@ def test_streams(script, pair, program):
     pair.empty()
     theirs, ours = (script(Ctl([member]), tool) for member, tool in zip(
         pair.members, (v3_reference.ETCDCTL35, program)))
-    # A field since 3.6.
+    # This field is new in 3.6.
     assert str(ours).replace(',"CancelReason":""', "") == str(theirs)
 
 
@@ -256,7 +255,7 @@ have34 = pytest.mark.skipif(not v3_reference.HAVE34, reason=v3_reference.WHY34)
 
 
 def v2(tool, member, *words, data="secret\nsecret\n"):
-    """Exit code, output and messages without what differs between members and moments."""
+    """Returns the exit code, the output and the errors, without the parts that vary by member or time."""
     result = subprocess.run([tool, *words], input=data.encode(), capture_output=True, timeout=30,
                             env={**os.environ, "ETCDCTL_API": "2"})
     texts = []
@@ -272,7 +271,7 @@ def v2(tool, member, *words, data="secret\nsecret\n"):
 @pytest.mark.parametrize("form", ["simple", "extended", "json"])
 @pytest.mark.long_except("simple")
 def test_v2(form, pair, program):
-    """Every command with the v2 API as by Debian's etcdctl."""
+    """Every v2 command prints the same as Debian's etcdctl."""
     tools = list(zip((v3_reference.ETCDCTL34, program), pair.members))
     for _, member in tools:
         for node in member.get("/").json()["node"].get("nodes", []):
@@ -286,7 +285,7 @@ def test_v2(form, pair, program):
 
 
 def test_v2_total_timeout(pair, program):
-    """Without a control, which at random reports a failed connection instead."""
+    """This is not compared with etcd's etcdctl, which sometimes reports a failed connection instead."""
     member = pair.members[1]
     found = v2(program, member, "--no-sync", "--endpoints", member.client, "--total-timeout", "1ns",
                "get", "/a")
@@ -301,7 +300,7 @@ def test_v2_help(pair, program):
 
 @have34
 def test_v2_watches(pair, program):
-    """Events of the past, and a command for each."""
+    """Watches past events, and runs a command for each event."""
     seen = []
     for tool, member in zip((v3_reference.ETCDCTL34, program), pair.members):
         first = member.put("/w/k", "1").json()["node"]["modifiedIndex"]
@@ -313,11 +312,11 @@ def test_v2_watches(pair, program):
             v2(tool, member, *place, "-o", "json", "watch", "--after-index", str(first), "/w/k"),
             v2(tool, member, *place, "watch", "-r", "--after-index", str(first + 1), "/w")]
         with subprocess.Popen(
-                # The key must follow a switch: etcdctl moves the separator otherwise.
+                # The key must follow a Boolean flag, or etcdctl moves the separator.
                 [tool, *place, "exec-watch", f"--after-index={first - 1}", "-r", "/w/k", "--",
                  "sh", "-c", "echo $ETCD_WATCH_ACTION $ETCD_WATCH_KEY $ETCD_WATCH_VALUE"],
                 stdout=subprocess.PIPE, text=True, env={**os.environ, "ETCDCTL_API": "2"}) as one:
-            # Commands run beside each other.
+            # The commands run concurrently.
             outputs.append(sorted(one.stdout.readline() for _ in range(3)))
             one.kill()
         seen.append(outputs)
@@ -426,7 +425,7 @@ def watching(member):
 
 
 def test_mirror(pair, program):
-    """Keys that exist and changes, under another prefix."""
+    """`make-mirror` copies existing keys and later changes to another prefix."""
     pair.empty()
     with Client(pair.theirs.client) as source, Client(pair.ours.client) as target:
         source.put("m/1", "1")

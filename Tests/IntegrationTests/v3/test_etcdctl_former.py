@@ -42,7 +42,7 @@ def run(*words, api="3", **variables):
 
 
 def listed(text):
-    """The commands in a help text of either API, each as a list of words."""
+    """Returns the commands in a help text of either API, each as a list of words."""
     rows = re.split(r"\n\s*\n", text.partition("COMMANDS:\n")[2])[0].splitlines()
     return [re.split(r"\t|  |,", row.strip())[0].split() for row in rows]
 
@@ -101,7 +101,7 @@ def backup(ours, tmp_path_factory):
 
 @have35
 def test_files_as_with_3_5(ours, backup, tmp_path):
-    """The exit codes, and the output without the lines of tables."""
+    """Compares the exit codes, and the output without the borders of tables."""
     junk, cut = tmp_path / "junk", tmp_path / "cut"
     junk.write_text("junk" * 5000)
     cut.write_bytes(backup.read_bytes()[:-32])

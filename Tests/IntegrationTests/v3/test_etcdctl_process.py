@@ -1,5 +1,5 @@
-"""What etcdctl takes from its surroundings: its name, endpoints and proxies, and what the commands that
-it starts inherit. With ETCD_REFERENCE_3_7, etcd's own program shows that the expectations are etcd's."""
+"""What etcdctl takes from its environment: its name, endpoints and proxies, and what the commands that it starts
+inherit. With ETCD_REFERENCE_3_7, the tests also run against etcd's etcdctl, to confirm the expectations."""
 
 import contextlib
 import os
@@ -28,11 +28,11 @@ both = pytest.mark.parametrize(
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory):
-    """Also listens with TLS at `secure`, and on the sockets `plain:0` and `db.test:0` (TLS)."""
-    authority = tls_certs.Authority(tmp_path_factory.mktemp("tls"), "ca")
-    pair = authority.leaf("server", san="DNS:db.test,IP:127.0.0.1", usage="serverAuth,clientAuth")
+    """A member that also listens with TLS at `secure`, and on the sockets `plain:0` and `db.test:0` (TLS)."""
+    ca = tls_certs.CA(tmp_path_factory.mktemp("tls"), "ca")
+    pair = ca.leaf("server", san="DNS:db.test,IP:127.0.0.1", usage="serverAuth,clientAuth")
     one = harness.Member("infra0")
-    one.ca, one.port, one.secure = authority.cert, one.address[1], harness.free_port()
+    one.ca, one.port, one.secure = ca.cert, one.address[1], harness.free_port()
     urls = f"{one.client},https://127.0.0.1:{one.secure},unix://plain:0,unixs://db.test:0"
     with contextlib.closing(one):
         yield one.start(extra=["--listen-client-urls", urls, "--cert-file", pair.cert,
@@ -64,7 +64,7 @@ def lock(ctl, member, *command):
 @both
 @pytest.mark.parametrize("kind", ["lock", "watch"])
 def test_inheritance(ctl, member, kind):
-    """A command gets no input and none of etcdctl's own descriptors, but those that it inherited."""
+    """A command gets the descriptors that etcdctl has inherited, but no input and none that etcdctl has opened."""
     key = os.urandom(8).hex()
     run([*CTL, "--endpoints", member.client, "put", key, "1"], check=True)
     command = ["sh", "-c", "cat; echo @$(ls /proc/self/fd) $(grep SigIgn /proc/self/status) "
@@ -73,7 +73,7 @@ def test_inheritance(ctl, member, kind):
         *ctl, "--endpoints", member.client, "watch", "--rev=1", key, "--", *command]
     script = "trap '' HUP QUIT USR1 PIPE; echo input | exec \"$@\" 7</dev/null"
     with started(["sh", "-c", script, "-", *words], start_new_session=True,
-                 # A shell ignores it for jobs in the background, as pytest may be one.
+                 # A shell ignores SIGINT for background jobs, and pytest may be such a job.
                  preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as process:
         try:
             for line in process.stdout:
@@ -180,7 +180,7 @@ def test_prompt_in_the_background_ends_the_command(member):
         converse(b"", b"etcdctl is in the background")
 
 
-def test_terminal_survives_ctrl_z_and_is_given_back(member):
+def test_terminal_survives_ctrl_z_and_is_restored(member):
     words = lock(CTL, member, "sh", "-c", 'for n in 1 2; do read x </dev/tty; echo "got $x"; done')
     with on_terminal(["sh", "-c", '"$@"; read x; echo "then $x"', "-", *words]) as converse:
         converse(b"one\n", b"got one")
@@ -224,7 +224,7 @@ def test_killed_holder(member):
 
 @pytest.mark.parametrize("fault", ["stopped etcdctl", "killed supervisor"])
 @pytest.mark.parametrize("wrapper", [[], ["setsid"]], ids=["plain", "setsid"])
-def test_command_ends_without_one_of_its_keepers(member, fault, wrapper):
+def test_command_ends_if_etcdctl_or_its_supervisor_fails(member, fault, wrapper):
     words = [*CTL, "--endpoints", member.client, "lock", "--ttl=6", os.urandom(8).hex(), "--",
              *wrapper, "sh", "-c", "trap '' TERM; sleep 600 & echo $! $PPID; wait"]
     with started(words, start_new_session=True) as process:
@@ -246,7 +246,7 @@ def test_command_ends_without_one_of_its_keepers(member, fault, wrapper):
 @both
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGKILL], ids=lambda each: each.name)
 def test_signal_to_the_process_group(ctl, member, number):
-    """It ends all processes of the command, as `timeout` and shells expect."""
+    """The signal ends all processes of the command, as `timeout` and shells expect."""
     words = lock(ctl, member, "sh", "-c", "sleep 600 & echo $! $$; wait")
     with started(words, start_new_session=True,
                  preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL)) as process:
@@ -261,7 +261,7 @@ def test_signal_to_the_process_group(ctl, member, number):
 
 
 @both
-def test_signals_of_users_are_ignored(ctl, member, tmp_path):
+def test_user_defined_signals_are_ignored(ctl, member, tmp_path):
     os.mkfifo(tmp_path / "end")
     with started(lock(ctl, member, "sh", "-c", f"exec 3<>{tmp_path}/end; echo started; read x <&3")) as process:
         process.stdout.readline()
@@ -272,7 +272,7 @@ def test_signals_of_users_are_ignored(ctl, member, tmp_path):
         assert process.wait(60) == 0
 
 
-def test_success_survives_a_failed_release(start):
+def test_success_survives_a_failed_unlock(start):
     """Otherwise a script would run the job again."""
     lone = start()
     pid = lone.process.pid
@@ -352,7 +352,7 @@ def proxy():
 @both
 def test_https_proxy(ctl, member, proxy):
     def get(endpoint, *flags, **variables):
-        """The exit code, and the first request that the proxy has received."""
+        """Returns the exit code, and the first request that the proxy has received."""
         proxy.heads.clear()
         result = run([*ctl, "--endpoints", endpoint, *flags, "get", "a"],
                      environment={**proxy.environment, **variables})
@@ -406,7 +406,7 @@ def test_program_names(tmp_path):
     for tool, names in tools.items():
         for name in names:
             (tmp_path / name).symlink_to(OURS)
-        # A link with a name that says nothing stands for its target.
+        # If the name of a link is not a known one, the name of its target decides.
         (tmp_path / tool[-3]).symlink_to(names[0])
         for name in [*names, tool[-3]]:
             assert output(name, "version").startswith(f"{tool} version: "), name

@@ -1,5 +1,5 @@
-"""Programs written with etcd3, aetcd and etcd3gw see the same from us as from etcd 3.5: keys,
-transactions, watches, leases, locks, members, maintenance, snapshots (v3_scenarios.py)."""
+"""Programs that use etcd3, aetcd and etcd3gw get the same results from our member as from etcd 3.5: keys, transactions,
+watches, leases, locks, members, maintenance and snapshots (v3_scenarios.py)."""
 
 import importlib.util
 import os
@@ -22,7 +22,7 @@ def play(library, binary):
     try:
         environment = {"PYTHONWARNINGS": "ignore"}
         if library == "etcd3":
-            # Its generated messages are from before protobuf 4.
+            # The generated messages of etcd3 are older than protobuf 4.
             environment["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION"] = "python"
         done = harness.run([sys.executable, SCRIPT, library, str(member.address[1])], 90,
                            environment)

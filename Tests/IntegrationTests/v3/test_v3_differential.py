@@ -1,6 +1,6 @@
-"""The v3 API of our member beside etcd 3.5.1: the same requests over gRPC and through the JSON
-gateway, good and bad, to twins with equal ids. Codes, messages and all fields must be equal; all
-differences are printed, not only the first."""
+"""Compares the v3 API of our member with etcd 3.5.1. Two members with equal IDs get the same valid and invalid
+requests, over gRPC and through the JSON gateway. Codes, messages and all fields must be equal. All differences are
+printed, not only the first."""
 
 import base64
 import hashlib
@@ -37,15 +37,15 @@ def check(found, total):
 
 @pytest.mark.parametrize("through", [pytest.param("grpc", marks=pytest.mark.smoke), "gateway"])
 @pytest.mark.parametrize("table", TABLES)
-def test_same_answers(table, through):
+def test_same_responses(table, through):
     with Twins() as pair:
         found = pair.run(TABLES[table], through)
     check(found, len(TABLES[table]))
 
 
 def test_same_streams():
-    """Scripts that name revisions have a pair of new servers each; the others share one, because
-    starts would take minutes."""
+    """Each script that names revisions gets a new pair of members. The other scripts share one pair, because so many
+    startups would take minutes."""
     found = []
 
     def play(pair, name, script):
@@ -64,20 +64,20 @@ def test_same_streams():
     check(found, len(v3_table_streams.SCRIPTS))
 
 
-# What the gRPC library of etcd 3.5.1 does in its own way and that of later releases in another:
-# here only the outcome must be the same, an answer or a refusal.
+# The gRPC library of etcd 3.5.1 handles these cases differently from later releases. Only the
+# outcome must be the same: success or rejection.
 LIBRARY = {
     "no slash", "one part", "only a slash", "gzip", "gzip announced, not used", "grpc-web", "GET",
     "PUT", "OPTIONS", "cut in the head", "cut in the message", "two messages", "message and rest",
     "timeout of nine digits", "timeout without unit", "timeout of nothing", "unknown unit",
     "no content type", "json content type", "upper-case content type",
 }
-# Later libraries refuse these.
+# Later gRPC libraries reject these requests.
 EITHER = {"two messages", "message and rest"}
 
 
 def raw_lines(name, path, stream):
-    """What came on a stream of HTTP/2, in lines; header order, dates and revisions aside."""
+    """Returns what arrived on an HTTP/2 stream as lines, ignoring the order of headers, dates and revisions."""
     if name in LIBRARY:
         good = stream.field("grpc-status") == "0"
         return ["answered" if good and name not in EITHER else "refused or answered"
@@ -86,7 +86,7 @@ def raw_lines(name, path, stream):
     for title, fields in (("headers", stream.headers), ("trailers", stream.trailers)):
         for key, value in sorted(fields):
             value = urllib.parse.unquote(value) if key == "grpc-message" else value
-            # An empty message is no message.
+            # An empty grpc-message is the same as none.
             if key not in ("date", "content-length") and (key, value) != ("grpc-message", ""):
                 lines.append(f"{title} {key}: {v3_compare.tidy(value)}")
     method = next((m for m in METHODS.values() if m.path == path), None)
@@ -140,8 +140,8 @@ def test_same_gateway_details():
 
 
 def gateway_watch(pair, member):
-    """Lines of a watch through the gateway: creation, events, then a second one on the same
-    request, history, cancellation by compaction."""
+    """Returns the lines of watches through the gateway: creation, events, a second watch in the same request, history,
+    and cancellation by a compaction."""
     client = pair.clients[member]
     lines = []
 
@@ -179,7 +179,7 @@ def gateway_watch(pair, member):
 
 
 def gateway_others(pair, member):
-    """The other streams: keep-alive and observe; the errors of streams."""
+    """Returns the lines of keep-alive and observe streams, and of stream errors."""
     client = pair.clients[member]
     client.grant(600, 10)
     lines = []

@@ -1,6 +1,6 @@
-"""etcdctl 3.4 and 3.5 (API 3): every command in every output format, against a real etcd 3.5 and
-against ours, on one member and on three. Outputs and exit codes must be equal after what servers
-choose is taken out. Left out: check perf and check datascale, which are load tests of a minute."""
+"""Runs every v3 command of etcdctl 3.4 and 3.5 in every output format against etcd 3.5 and against our program, with
+one member and with three. Outputs and exit codes must be equal, apart from values that the servers choose. `check perf`
+and `check datascale` are left out, because they are load tests that take a minute."""
 
 import os
 import re
@@ -23,12 +23,12 @@ pytestmark = [
 
 
 def in_any_order(lines):
-    """The words of an output whose order is not determined, sorted."""
+    """Returns the words of an output whose order is not determined, sorted."""
     return sorted(re.findall(r"[^,{}\[\]()\s|]+", " ".join(lines)))
 
 
 def compare(pair, listing, tool, output):
-    """Runs all on both; returns the differences."""
+    """Runs all commands against both servers, and returns the differences."""
     found = []
     start = pair.empty()
     ids = [(f"{pair.states[member]['member']:x}", "MEMBER") for member in pair.members]
@@ -100,7 +100,7 @@ def test_streams(tool, script):
 
 @pytest.mark.parametrize("tool", TOOLS)
 def test_mirror(tool):
-    """make-mirror from ours into a real etcd, what was there and what comes."""
+    """`make-mirror` copies existing keys and later changes from our member to etcd."""
     with Twins() as pair:
         other = harness.single(ETCD35)
         try:
@@ -123,7 +123,7 @@ def test_mirror(tool):
 
 @pytest.mark.parametrize("tool", TOOLS)
 def test_snapshot_commands(tool, tmp_path):
-    """save, status in every format, restore, and a start on what was restored."""
+    """Saves a snapshot, shows its status in every format, restores it, and starts a member on the result."""
     seen = []
     with Twins() as pair:
         for number, member in enumerate(pair.members):
@@ -137,7 +137,7 @@ def test_snapshot_commands(tool, tmp_path):
                 lines = [re.sub(r"^(\| )?[0-9a-f]{5,8}|(?<=Hash. : )\d+", "HASH", line)
                          for line in lines]
                 if member is pair.ours:
-                    # The v2 keys are two records more, and the identity of the history is one.
+                    # Our snapshot has three more records: two for the v2 keys, and one for the lineage.
                     lines = [re.sub(r"\b59\b", "56", line) for line in lines]
                 outputs.append((code, lines, errors))
             outputs.append(side.run(
@@ -158,7 +158,7 @@ CLUSTER = """
 endpoint health | endpoint status | endpoint hashkv | endpoint health --cluster
 endpoint status --cluster | endpoint hashkv --cluster | defrag | defrag --cluster
 """
-# With one endpoint each: the tools choose among several by chance.
+# Each of these commands gets one endpoint, because the tools choose among several at random.
 EACH = """
 member list | put a 1 | get a | get a --consistency s | alarm list | alarm disarm | lease list
 endpoint status --cluster | role list | user list
@@ -166,7 +166,7 @@ endpoint status --cluster | role list | user list
 
 
 def settled(cluster):
-    """The first member as leader, all with the same number of entries applied."""
+    """Makes the first member the leader, and waits until all members have applied the same entries."""
     first = cluster.members[0]
     with Client(first.client) as client:
         own = client.status().header.member_id
@@ -182,13 +182,13 @@ def settled(cluster):
 
 
 def catch_up(members):
-    """Returns when all have applied what is committed. The tools ask any of them."""
+    """Waits until all members have applied the committed entries, because the tools may ask any member."""
     for member in members:
         assert member.gateway("kv/range", key="eA==").status == 200
 
 
 def ids_of(cluster):
-    """Words for the ids of members and cluster, in hex and decimal."""
+    """Returns placeholders for the IDs of the members and the cluster, in hexadecimal and decimal."""
     words = []
     for number, member in enumerate(cluster.members):
         with Client(member.client) as client:
@@ -200,8 +200,8 @@ def ids_of(cluster):
 
 
 def cluster_run(binary, tool, formats):
-    """Outputs of all commands on a cluster of three; lists are in the order of ids, so lines are
-    sorted, and the terms depend on how elections went."""
+    """Returns the outputs of all commands on a cluster of three. Lines are sorted, because lists are in the order of
+    IDs. The terms depend on how the elections went."""
     outputs = []
     with harness.Cluster(3, [binary] * 3) as cluster:
         settled(cluster)
@@ -235,8 +235,7 @@ def test_three_members(tool, formats):
 
 
 def member_changes(binary, tool):
-    """move-leader, member add, update, promote, remove: a learner that comes, is promoted and
-    goes."""
+    """Runs `move-leader`, and then adds, promotes, updates and removes a learner."""
     outputs = []
     with harness.Cluster(3, [binary] * 3) as cluster:
         settled(cluster)
@@ -252,13 +251,13 @@ def member_changes(binary, tool):
             catch_up(side.members)
             code, out, errors = side.run(tool, *command)
             errors = [re.sub(r"CLIENT\d", "CLIENT", line) for line in errors]
-            # The settings for the new member list all others, in the order of ids.
+            # The settings for the new member list all others, in the order of IDs.
             out = [",".join(sorted(re.split('[",]', line))) for line in out]
             outputs.append((side.tidy(" ".join(command)), code, sorted(out), errors))
             return code
 
-        def patiently(*command):
-            """Changes are refused until members have been connected for five seconds."""
+        def with_retries(*command):
+            """Retries a membership change, which is rejected until the members have been connected for five seconds."""
             def attempt():
                 if record(*command) == 0:
                     return True
@@ -270,7 +269,7 @@ def member_changes(binary, tool):
         follower = Ctl([cluster.members[0]], words)
         code, _, errors = follower.run(tool, "move-leader", ids["MEMBER2"])
         outputs.append(("move-leader through a follower", code, errors))
-        patiently("member", "add", "late", "--learner", f"--peer-urls={late.peer}")
+        with_retries("member", "add", "late", "--learner", f"--peer-urls={late.peer}")
         with Client(cluster.members[0].client) as client:
             listed = client.call("MemberList", linearizable=True).members
             number = next(m.ID for m in listed if m.isLearner)
@@ -288,16 +287,16 @@ def member_changes(binary, tool):
         for command in (["get", "x"], ["put", "x", "1"], ["member", "list"], ["lease", "list"],
                         ["get", "x", "--consistency", "s"]):
             code, out, errors = learner.run(tool, *command)
-            # The deadline may end a retry that would have had the same answer again.
+            # The deadline may end a retry that would have had the same response again.
             errors = [line.replace("context deadline exceeded",
                                    "etcdserver: rpc not supported for learner") for line in errors]
             outputs.append((command, code, sorted(out), errors))
-        patiently("member", "promote", f"{number:x}")
+        with_retries("member", "promote", f"{number:x}")
         record("member", "promote", f"{number:x}")
-        # After the promotion: in etcd 3.5 a learner that is updated counts as a voter.
+        # The update follows the promotion, because etcd 3.5 counts an updated learner as a voter.
         record("member", "update", f"{number:x}", f"--peer-urls={other}")
         record("member", "list")
-        patiently("member", "remove", f"{number:x}")
+        with_retries("member", "remove", f"{number:x}")
         record("member", "remove", f"{number:x}")
         record("member", "list")
     return outputs

@@ -1,6 +1,5 @@
-"""Input that no honest client sends over HTTP/2 and gRPC: garbage in every message, frames out of
-order, floods, and the requests that kill etcd 3.5 itself. Whatever comes: an error or a closed
-connection, the next client is served, memory stays bounded."""
+"""Hostile input over HTTP/2 and gRPC: garbage in every message, frames out of order, floods, and the requests that
+crash etcd 3.5. Each gets an error or a closed connection. The next client is served, and memory stays bounded."""
 
 import random
 
@@ -33,8 +32,8 @@ def member():
 
 
 @pytest.fixture(autouse=True)
-def still_well(member):
-    """After every attack: alive, serving, the key untouched, memory in bounds."""
+def still_healthy(member):
+    """Checks after every attack that the member serves, that the key is unchanged, and that memory is bounded."""
     before = member.memory_kib()
     yield
     assert member.alive(), f"the member died\n{member.log_tail()}"
@@ -44,8 +43,8 @@ def still_well(member):
     assert member.memory_kib() < before + GROWTH_KIB
 
 
-def damaged(data, chance):
-    """Bytes with a few changed, cut, repeated or put in."""
+def corrupted(data, chance):
+    """Returns the data with a few bytes changed, deleted, repeated or inserted."""
     data = bytearray(data)
     for _ in range(chance.randrange(1, 5)):
         at = chance.randrange(len(data) + 1)
@@ -76,14 +75,14 @@ SAMPLES = {
 
 
 def test_fuzzed_messages(member):
-    """Damaged messages on one connection, all services; each is answered."""
+    """Sends corrupted messages to all services on one connection. Each message gets a response."""
     chance = random.Random(1)
     with Connection(member.address) as wire:
         for number in range(FUZZED):
             name = chance.choice(list(SAMPLES))
             method = METHODS[name]
-            data = damaged(v3_messages.build(method.request, SAMPLES[name]).SerializeToString(),
-                           chance)
+            data = corrupted(v3_messages.build(method.request, SAMPLES[name]).SerializeToString(),
+                             chance)
             stream = 2 * number + 1
             wire.headers(stream, grpc_headers(method.path, grpc_timeout="2S"))
             wire.data(stream, message(data))
@@ -93,18 +92,18 @@ def test_fuzzed_messages(member):
 
 
 def test_fuzzed_framing(member):
-    """Damaged gRPC framing: every connection ends or answers."""
+    """With corrupted gRPC framing, every connection is closed or gets a response."""
     chance = random.Random(2)
     good = message(v3_messages.build("PutRequest", SAMPLES["Put"]).SerializeToString())
     for _ in range(150):
         with Connection(member.address, 5) as wire:
             wire.headers(1, grpc_headers("/etcdserverpb.KV/Put"))
-            wire.data(1, damaged(good * chance.randrange(1, 4), chance))
+            wire.data(1, corrupted(good * chance.randrange(1, 4), chance))
             wire.finish(1, 5)
 
 
 def test_fuzzed_frames(member):
-    """Random frames after a good beginning."""
+    """Sends random frames after a valid connection preface."""
     chance = random.Random(3)
     for _ in range(150):
         with Connection(member.address, 5) as wire:
@@ -159,7 +158,7 @@ FLOODS = {
 
 @pytest.mark.parametrize("name", FLOODS)
 def test_floods(member, name):
-    """The same frame again and again without reading; memory is looked at afterwards."""
+    """Repeats one frame without reading. Memory is checked afterwards."""
     with Connection(member.address, 5) as wire:
         if name == "continuations":
             wire.send(frame(HEADERS, 0, 1, b"\x82"))
@@ -173,7 +172,7 @@ def test_floods(member, name):
 
 
 def test_rapid_reset(member):
-    """Calls that are taken back at once, ten thousand of them."""
+    """Starts ten thousand calls, and cancels each at once."""
     with Connection(member.address, 5) as wire:
         wire.socket.settimeout(5)
         body = message(v3_messages.build("RangeRequest", {"key": "victim"}).SerializeToString())
@@ -188,7 +187,7 @@ def test_rapid_reset(member):
 
 
 def test_no_message_at_all(member):
-    """A call that ends before its message; etcd gives no answer, any will do."""
+    """A call that ends without a message must not succeed. etcd does not respond, so any error is acceptable."""
     stream, _ = v3_wire.call(member.address, grpc_headers("/etcdserverpb.KV/Put"), seconds=2)
     assert stream.field("grpc-status") != "0"
 
@@ -214,7 +213,7 @@ def varint(number):
     return encoded + bytes([number])
 
 
-KILLERS = {
+CRASHING_REQUESTS = {
     "unknown alarm action": ("Alarm", {"action": 7}),
     "alarm of no type": ("Alarm", {"action": "ACTIVATE", "memberID": 5}),
     "unknown sort target": ("Range", {"key": "a", "range_end": "b", "sort_order": 1,
@@ -224,15 +223,15 @@ KILLERS = {
 
 
 @needs_ours
-@pytest.mark.parametrize("name", KILLERS)
-def test_killers_of_etcd(member, name):
+@pytest.mark.parametrize("name", CRASHING_REQUESTS)
+def test_requests_that_crash_etcd(member, name):
     with Client(member.client) as client:
-        if KILLERS[name] is None:
+        if CRASHING_REQUESTS[name] is None:
             wanted = {"create_request": {"key": "a", "start_revision": -1}}
             with client.stream("Watch", wanted) as stream:
                 assert stream.next().created
             return
-        method, fields = KILLERS[name]
+        method, fields = CRASHING_REQUESTS[name]
         client.put("a", "1")
         client.put("aa", "1")
         answer = client.call(method, fields, timeout=5)

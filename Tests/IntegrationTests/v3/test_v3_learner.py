@@ -1,4 +1,4 @@
-"""What a learner serves: everything else is rejected with one error, as in etcd since 3.4."""
+"""The requests that a learner serves. It rejects all other requests with one error, as in etcd since 3.4."""
 
 import pytest
 
@@ -6,7 +6,7 @@ import harness
 from v3_client import Answer, Client, done
 from v3_messages import METHODS
 
-# etcd also rejects the health service on learners; ours reports their state.
+# etcd also rejects the health service on learners. Our learners report their state.
 SERVED = {"Status", "Snapshot", "Health.Check", "Health.Watch"}
 ERROR = ("FAILED_PRECONDITION", "etcdserver: rpc not supported for learner")
 

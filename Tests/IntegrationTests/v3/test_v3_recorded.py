@@ -1,5 +1,5 @@
-"""The responses of our member beside recorded ones of released servers (testdata/releases): code,
-message and every field, over gRPC and through the gateway."""
+"""Compares the responses of our member with those recorded from releases of etcd (testdata/releases): code, message and
+every field, over gRPC and through the gateway."""
 
 import functools
 
@@ -11,7 +11,7 @@ import v3_known
 from v3_twins import verdict
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="3.4 is another release")
-# Marks that have our member run as the recorded release; the newest is its own.
+# The marks that make our member emulate each recorded release. It behaves as the newest release by default.
 EMULATED = {"3.6.14": [pytest.mark.release("3.6")], "3.7.1": []}
 
 

@@ -1,6 +1,6 @@
-"""v3 data moves between etcd and us: by snapshots that the real tools save and restore, by taking
-over a data directory, inside mixed clusters, and by the snapshot that a member gets which was away
-for too long."""
+"""v3 data moves between etcd and etcd-swift in four ways: in snapshots that etcd's tools save and
+restore, by migration and rollback of a data directory, by replication in mixed clusters, and in the
+snapshot that a lagging member receives."""
 
 import subprocess
 
@@ -16,7 +16,7 @@ from v3_reference import ETCD34, ETCD35, ETCDCTL34, ETCDCTL35, ETCDUTL35
 
 US = harness.OURS
 # etcd keeps 5000 entries for slow followers beyond a snapshot.
-BEYOND_THE_LOG = 5600
+BEYOND_THE_RAFT_LOG = 5600
 
 pytestmark = [pytest.mark.release("3.5"),
               pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)]
@@ -34,7 +34,7 @@ def on(member, action):
 
 
 def restored(program, image, binary, directory):
-    """A member of `binary` started on what the real tool made of a snapshot."""
+    """Restores a snapshot with etcd's tool, and starts a member of `binary` on the result."""
     member = harness.Member("restored", binary)
     member.data_dir = str(directory)
     words = [program, "snapshot", "restore", str(image), "--data-dir", str(directory),
@@ -51,25 +51,25 @@ def restored(program, image, binary, directory):
                          ids=["ours to etcd", "etcd to ours", "ours to ours"])
 @pytest.mark.long_except("ours to etcd-3.5 and etcdutl", "etcd to ours-3.4")
 def test_save_and_restore(source, target, saver, restorer, tmp_path, closing):
-    """Equal keys, revisions and history (hashkv) in the server started on the restored data."""
+    """The restored member has the same keys, revisions and history (hashkv)."""
     first = closing(harness.single(source))
     on(first, v3_content.fill)
-    before = on(first, v3_content.picture)
+    before = on(first, v3_content.visible_state)
     image = tmp_path / "image.db"
     tool(saver, "--endpoints", first.client, "snapshot", "save", str(image))
     status = tool(restorer, "-w", "json", "snapshot", "status", str(image))
     assert f'"revision":{before["revision"]},' in status
     second = closing(restored(restorer, image, target, tmp_path / "data"))
     second.start().wait_ready()
-    assert on(second, v3_content.picture) == before
+    assert on(second, v3_content.visible_state) == before
     assert_recovered([second], v3_content.values(before))
     on(second, lambda client: client.put("after", "1"))
     second.kill()
     assert_recovered([second.start()], v3_content.values(before) | {"after": "1"})
 
 
-def take_over(binaries):
-    """One data directory served by one program after the other; pictures before and after."""
+def run_in_turn(binaries):
+    """Runs the programs in turn on one data directory. Each must find the data that the previous one has left."""
     member = harness.Member("heir", binaries[0])
     try:
         for step, binary in enumerate(binaries):
@@ -77,10 +77,10 @@ def take_over(binaries):
             member.start().wait_ready()
             with Client(member.client) as client:
                 if step:
-                    assert v3_content.picture(client) == before, f"step {step}: {binary}"
+                    assert v3_content.visible_state(client) == before, f"step {step}: {binary}"
                     assert_recovered([member], v3_content.values(before))
                 v3_content.fill(client, seed=step + 1, count=120)
-                before = v3_content.picture(client)
+                before = v3_content.visible_state(client)
             if step % 2:
                 member.kill()
             else:
@@ -93,8 +93,8 @@ def take_over(binaries):
     [US, ETCD35, US], [ETCD35, US, ETCD35], [ETCD34, US, US], [ETCD34, US, ETCD35, US]],
     ids=["ours, 3.5, ours", "3.5, ours, 3.5", "3.4, ours", "3.4, ours, 3.5, ours"])
 @pytest.mark.long_except("3.4, ours, 3.5, ours")
-def test_take_over(binaries):
-    take_over(binaries)
+def test_migration_and_rollback(binaries):
+    run_in_turn(binaries)
 
 
 MIXES = {"two of 3.5": [ETCD35, ETCD35, US], "two of us": [US, US, ETCD35],
@@ -113,21 +113,21 @@ def cluster(mixed):
 
 
 def agree(cluster):
-    """All members come to the same picture."""
+    """Waits until all members have the same data."""
     with Client(cluster.members[0].client) as client:
-        wanted = v3_content.picture(client)
+        wanted = v3_content.visible_state(client)
 
     def equal():
-        return all(on(member, lambda c: v3_content.picture(c)) == wanted
+        return all(on(member, lambda c: v3_content.visible_state(c)) == wanted
                    for member in cluster.members)
-    harness.eventually(equal, 20, "equal pictures")
+    harness.eventually(equal, 20, "equal data")
     return wanted
 
 
 @pytest.mark.long_except("two of 3.5")
 @pytest.mark.smoke
 def test_mixed_data(cluster):
-    """Content written through each member is equal on all, to the hash of the history."""
+    """Data that is written through any member is equal on all members, including the hash of the history."""
     for number, member in enumerate(cluster.members):
         on(member, lambda c, n=number: v3_content.fill(c, seed=10 + n, count=80))
         on(cluster.members[number - 1], lambda c, n=number: c.put("mark", str(n)))
@@ -136,8 +136,8 @@ def test_mixed_data(cluster):
 
 
 @pytest.mark.long_except("two of 3.5")
-def test_either_leads(cluster):
-    """Leases and watches whichever kind leads, through every member."""
+def test_either_program_as_leader(cluster):
+    """Leases and watches work through every member, whether etcd or etcd-swift is the leader."""
     for number, binary in enumerate(dict.fromkeys(m.binary for m in cluster.members)):
         make_leader(cluster, binary)
         clients = [Client(member.client) for member in cluster.members]
@@ -163,8 +163,8 @@ def test_either_leads(cluster):
 
 
 @pytest.mark.long_except("two of 3.5")
-def test_one_killed(cluster):
-    """Each in turn: the other two serve, the dead one catches up from its own log."""
+def test_one_member_killed(cluster):
+    """Kills each member in turn. The other two serve, and the killed member restarts from its WAL and catches up."""
     for number, victim in enumerate(cluster.members):
         victim.kill()
         other = cluster.members[number - 1]
@@ -181,7 +181,7 @@ def test_one_killed(cluster):
                          ids=["etcd by ours", "ours by etcd"])
 @pytest.mark.long_except("etcd by ours")
 def test_replaced_one_by_one(old, new):
-    """Every member of a cluster is replaced by one of the other kind while data is kept."""
+    """Every member is replaced by a member of the other program, and the cluster keeps its data."""
     with harness.Cluster(3, [old] * 3) as cluster:
         on(cluster.members[0], v3_content.fill)
         keys = v3_content.values(agree(cluster))
@@ -200,7 +200,7 @@ def test_replaced_one_by_one(old, new):
                          ids=["from 3.5 to us", "from us to 3.5", "among us", "from 3.4 to us"])
 @pytest.mark.long_except("from 3.5 to us", "from us to 3.5")
 def test_snapshot_transfer(sender, receiver):
-    """A member that was down for longer than the log reaches back gets a snapshot."""
+    """A member gets a snapshot if the Raft log no longer has the entries that it has missed."""
     three = harness.Cluster(3, [sender, sender, receiver], flags=["--snapshot-count", "100"])
     has_short_log = not harness.is_go(sender)
     for member in three.members[:2] if has_short_log else ():
@@ -211,7 +211,7 @@ def test_snapshot_transfer(sender, receiver):
         agree(three)
         late.kill()
         leader = three.leader()
-        on(leader, lambda c: v3_content.bulk(c, 600 if has_short_log else BEYOND_THE_LOG))
+        on(leader, lambda c: v3_content.bulk(c, 600 if has_short_log else BEYOND_THE_RAFT_LOG))
         on(leader, lambda c: v3_content.fill(c, seed=2, count=60))
         late.start().wait_ready()
         wanted = agree(three)
@@ -221,6 +221,6 @@ def test_snapshot_transfer(sender, receiver):
             return
         late.kill()
         late.start().wait_ready()
-        assert on(late, v3_content.picture) == wanted
+        assert on(late, v3_content.visible_state) == wanted
         assert_recovered(three.members, v3_content.values(wanted))
         agree(three)

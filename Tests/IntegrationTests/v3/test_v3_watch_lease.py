@@ -1,6 +1,6 @@
-"""Watches and leases where it is hard: restarts, changes of leader, compaction, slow readers, large
-answers, ten thousand watches on one stream; and transactions of the largest sizes. The gRPC proxy must
-pass the same checks as a member."""
+"""The hard cases of watches and leases: restarts, leader changes, compaction, slow readers, large
+responses, and ten thousand watches on one stream. The largest transactions are tested here, too.
+The gRPC proxy must pass the same checks as a member."""
 
 import contextlib
 import time
@@ -50,7 +50,7 @@ def client(member):
 
 
 def events_of(stream, count, seconds=30):
-    """`count` events from a stream, in the order in which they came."""
+    """Returns `count` events from a stream, in the order of their arrival."""
     found = []
     while len(found) < count:
         message = stream.next(seconds)
@@ -60,7 +60,7 @@ def events_of(stream, count, seconds=30):
 
 
 def test_events_are_complete_and_ordered(client):
-    """A watch from the past while writes go on: no gap, no duplicate, no event twice."""
+    """A watch from a past revision gets every event exactly once while writes continue."""
     first = client.put("order/0", "0").header.revision
     v3_content.bulk(client, 2000, "order/", 50)
     with client.watch("order/", range_end="order0", start_revision=first) as watch:
@@ -79,7 +79,7 @@ def test_transaction_is_not_split(client):
 
 @pytest.mark.smoke
 def test_progress_notifications(client):
-    """An idle watch that asks for it is told the revision now and then."""
+    """An idle watch that asks for progress notifications gets the current revision periodically."""
     with client.watch("idle", progress_notify=True) as watch:
         revision = client.put("elsewhere", "1").header.revision
         while True:
@@ -90,7 +90,7 @@ def test_progress_notifications(client):
 
 
 def test_progress_means_delivered(client):
-    """After a progress answer with revision R no event of R or before is missing."""
+    """After a progress notification with revision R, no event up to R is missing."""
     with client.watch("progress/", range_end="progress0") as watch:
         v3_content.bulk(client, 500, "progress/", 10)
         last = client.get("progress/0").header.revision
@@ -108,7 +108,7 @@ def test_progress_means_delivered(client):
 
 
 def test_progress_beside_other_clients(client):
-    """Their watches in the future and in the past do not keep a request from its response."""
+    """A progress request gets its response although other clients watch future and past revisions."""
     first = client.put("beside/0").header.revision
     v3_content.bulk(client, 1500, "beside/", 10)
     with client.watch("quiet") as watch, client.watch("later", start_revision=10**9) as future, \
@@ -133,7 +133,7 @@ def test_progress_despite_filtered_events(client):
 
 @pytest.mark.smoke
 def test_ids_and_rejections(client):
-    """Responses have the order of the requests. A rejection uses up no id, and a cancel frees none."""
+    """Responses have the order of the requests. A rejection uses up no ID, and a cancel frees none."""
     requests = [
         ({"create_request": {"key": "a"}}, 0, ""),
         ({"cancel_request": {"watch_id": 0}}, 0, ""),
@@ -189,8 +189,8 @@ def test_revocation_ends_only_its_stream(start, front):
 
 
 def test_fragments(client):
-    """More than a message holds: one answer without the wish, fragments with it."""
-    # Two revisions, each of 1.5 MB in a history that is sent at once.
+    """Events that exceed the size of a message arrive in fragments only if the watch asks for fragments."""
+    # The history has three revisions of 1 MB, which are sent at once.
     first = client.put("frag/0", "x" * 1_000_000).header.revision
     client.put("frag/1", "y" * 1_000_000)
     client.put("frag/2", "z" * 1_000_000)
@@ -199,14 +199,14 @@ def test_fragments(client):
         while sum(len(part.events) for part in parts) < 3:
             parts.append(watch.next(20))
     assert all(part.ByteSize() < LIMIT_BYTES for part in parts)
-    # Without fragments a revision comes whole.
+    # Without fragments, a revision arrives in one response.
     with client.watch("frag/", range_end="frag0", start_revision=first) as watch:
         assert [len(event.kv.value) for event in events_of(watch, 3)] == [1_000_000] * 3
 
 
 @pytest.mark.long
 def test_ten_thousand_watches(client, member):
-    """On one stream: all created, each sees its key, none sees another's; cancelled one by one."""
+    """All watches share one stream. Each sees only its own key, and they are cancelled one by one."""
     before = member.memory_kib()
     with client.stream("Watch") as stream:
         for number in range(WATCHES):
@@ -231,7 +231,7 @@ def test_ten_thousand_watches(client, member):
 
 @pytest.mark.long_except("member")
 def test_slow_reader(client, member):
-    """One whose window is full stalls nobody, and gets everything in order once he reads."""
+    """A client whose flow-control window is full stalls no other client, and gets all events in order once it reads."""
     wanted = build("WatchRequest", {"create_request": {"key": "slow/", "range_end": "slow0"}})
     before = member.memory_kib()
     with Connection(member.address, 60, PREFACE + settings(window=65535)) as stalled:
@@ -269,7 +269,7 @@ def nested(depth):
 
 
 def test_giant_and_nested_transactions(client):
-    """The largest allowed works; beyond it an error; nesting without end is no crash."""
+    """The largest allowed transaction succeeds, and a larger one gets an error. Very deep nesting causes no crash."""
     answer = client.call("Txn", success=[op_put(f"giant/{n}", "x" * 12_000) for n in range(128)])
     assert answer.ok, answer
     assert client.prefix("giant/", count_only=True).count == 128
@@ -282,17 +282,17 @@ def test_giant_and_nested_transactions(client):
 
 
 def test_restart_keeps_everything(start, front):
-    """kill -9: keys, history, leases and what hangs on them; a watch resumes where it was."""
+    """Keys, history, leases and their attached keys survive kill -9. A watch resumes at its revision."""
     member = start()
     server = front(member)
     with Client(server.client) as client:
         v3_content.fill(client)
         revision = client.put("last", "1").header.revision
-        before = v3_content.picture(client)
+        before = v3_content.visible_state(client)
     member.kill()
     member.start().wait_ready()
     with Client(server.client) as client:
-        assert v3_content.picture(client) == before
+        assert v3_content.visible_state(client) == before
         with client.watch("last", start_revision=revision) as watch:
             assert events_of(watch, 1)[0].kv.mod_revision == revision
             client.put("last", "2")
@@ -300,7 +300,7 @@ def test_restart_keeps_everything(start, front):
 
 
 @pytest.mark.smoke
-def test_lease_expires_not_early(client):
+def test_lease_does_not_expire_early(client):
     began = time.monotonic()
     with client.watch("brief") as watch:
         lease = client.grant(4)
@@ -310,7 +310,7 @@ def test_lease_expires_not_early(client):
     assert client.call("LeaseTimeToLive", ID=lease.ID).TTL == -1
 
 
-def test_renewals_in_order(client):
+def test_keep_alives_in_order(client):
     """Each request has its response, also for repeated and unknown leases."""
     first, second = client.grant(60).ID, client.grant(70).ID
     expected = [(first, 60), (second, 70), (first, 60), (12345, 0)] * 100
@@ -320,7 +320,7 @@ def test_renewals_in_order(client):
         assert stream.next().ok
 
 
-def test_keep_alive_extends(client):
+def test_keep_alive_extends_the_lease(client):
     lease = client.grant(5)
     client.put("longer", "1", lease=lease.ID)
     began = time.monotonic()
@@ -328,7 +328,7 @@ def test_keep_alive_extends(client):
         while time.monotonic() - began < 8:
             stream.send({"ID": lease.ID})
             assert stream.next().TTL == 5
-            assert watch.silent(0.5), "the key went although its lease was kept alive"
+            assert watch.silent(0.5), "the key expired although its lease was kept alive"
         done(client.call("LeaseRevoke", ID=lease.ID))
         assert events_of(watch, 1)[0].type == 1
 
@@ -345,7 +345,7 @@ def cluster(three):
 
 
 def test_leader_killed(cluster, front):
-    """A watch on a follower goes on without a gap; leases are not cut short by the change."""
+    """A watch on a follower misses no event, and the leader change does not shorten leases."""
     leader = cluster.leader()
     follower, other = (m for m in cluster.members if m is not leader)
     with Client(front(follower).client) as near, Client(other.client) as far:
@@ -363,7 +363,7 @@ def test_leader_killed(cluster, front):
         found = []
         while not found or found[-1] < last:
             found += [event.kv.mod_revision for event in watch.next(20).events]
-        # A write may have been repeated while there was no leader, never lost.
+        # A write may have been retried while there was no leader, but none is lost.
         assert found == list(range(first + 1, last + 1))
         assert near.value("held") == b"1" or time.monotonic() - began >= 12
         assert events_of(held, 1, 60)[0].type == 1
@@ -373,7 +373,7 @@ def test_leader_killed(cluster, front):
 
 
 def test_no_leader(cluster, front):
-    """Without a quorum: calls that require a leader are refused, plain local reads go on."""
+    """Without a quorum, calls that require a leader are rejected, and serializable reads still work."""
     leader = cluster.leader()
     with Client(leader.client) as client:
         client.put("local", "1")
@@ -384,11 +384,11 @@ def test_no_leader(cluster, front):
         watch = client.stream("Watch", {"create_request": {"key": "x"}},
                               metadata=(("hasleader", "true"),))
         assert watch.next().created
-        renewals = client.stream("LeaseKeepAlive", {"ID": 1}, metadata=(("hasleader", "true"),))
-        assert renewals.next().TTL == 0
+        keep_alives = client.stream("LeaseKeepAlive", {"ID": 1}, metadata=(("hasleader", "true"),))
+        assert keep_alives.next().TTL == 0
         leader.kill()
         rest[1].kill()
-        for ended in (watch.end(40), renewals.end(40)):
+        for ended in (watch.end(40), keep_alives.end(40)):
             assert (ended.code, ended.message) == ("UNAVAILABLE", "etcdserver: no leader")
         assert client.value("local", serializable=True) == b"1"
         refused = client.call("Range", key="local", metadata=(("hasleader", "true"),))

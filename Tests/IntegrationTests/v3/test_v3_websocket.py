@@ -1,7 +1,6 @@
-"""The JSON gateway over WebSocket: the same frames to etcd 3.5.1 and to ours, whose ids are equal,
-bring the same frames back. etcd 3.5 waits for the end of the input before it serves a call with a
-single request, so that the socket is closed before there is an answer; 3.4 and ours answer, and are
-compared with each other."""
+"""The JSON gateway over WebSocket. etcd 3.5.1 and our member have equal IDs, and must respond with the same frames.
+Unary calls are compared with etcd 3.4 instead: 3.5 waits for the end of the input before it serves them, so the socket
+is closed before there is a response."""
 
 import json
 
@@ -49,7 +48,7 @@ def create(key, **more):
 
 
 def play(member, path, script, headers=()):
-    """The transcript of a script of (verb, arguments…) on one socket."""
+    """Returns the transcript of a script of (verb, arguments…) on one socket."""
     socket = WebSocket(member.address, path, headers)
     lines = list(socket.head)
     try:
@@ -70,8 +69,8 @@ def play(member, path, script, headers=()):
     return lines
 
 
-GOODBYE = (("say", NORMAL, {"opcode": CLOSE}), ("end",))
-ALIVE = (("say", b"still there?", {"opcode": PING}), ("take",), *GOODBYE)
+CLOSING_HANDSHAKE = (("say", NORMAL, {"opcode": CLOSE}), ("end",))
+ALIVE = (("say", b"still there?", {"opcode": PING}), ("take",), *CLOSING_HANDSHAKE)
 
 STREAMS = {
     "several watches on one stream": ("/v3/watch", [
@@ -88,25 +87,25 @@ STREAMS = {
         ("say", '{"create_', {"last": False}), ("say", b"hi", {"opcode": PING}), ("take",),
         ("say", 'request":', {"opcode": 0, "last": False}),
         ("say", b"", {"opcode": PONG}),
-        ("say", f'{{"key":"{b64("h")}"}}}}', {"opcode": 0}), ("take",), *GOODBYE]),
+        ("say", f'{{"key":"{b64("h")}"}}}}', {"opcode": 0}), ("take",), *CLOSING_HANDSHAKE]),
     "a watch of the past": ("/v3/watch", [
-        ("put", "old"), ("say", create("old", start_revision=1)), ("take",), ("take",), *GOODBYE]),
+        ("put", "old"), ("say", create("old", start_revision=1)), ("take",), ("take",), *CLOSING_HANDSHAKE]),
     "bytes that are no UTF-8": ("/v3/watch", [
-        ("say", b'{"x\xff":1,' + create("a").encode()[1:]), ("take",), *GOODBYE]),
+        ("say", b'{"x\xff":1,' + create("a").encode()[1:]), ("take",), *CLOSING_HANDSHAKE]),
     "a first request that is none": ("/v3/watch", [("say", "{x"), ("end",)]),
     "a first request of another kind": ("/v3/watch", [("say", "12"), ("end",)]),
     "a later request that is none": ("/v3/watch", [
         ("say", create("i")), ("take",), ("say", "[]"), ("quiet",), ("put", "i"), ("take",)]),
-    "renewals": ("/v3/lease/keepalive", [
+    "keep-alives": ("/v3/lease/keepalive", [
         ("say", '{"ID":77}'), ("take",), ("say", '{"ID":"78"}{"ID":77}'), ("take",), ("take",),
         *ALIVE]),
-    "a renewal that is none": ("/v3/lease/keepalive", [("say", "nonsense"), ("end",)]),
+    "an invalid keep-alive": ("/v3/lease/keepalive", [("say", "nonsense"), ("end",)]),
     "an unknown path": ("/v3/nosuch", [("end",)]),
     "an unknown path with a query": ("/v3/kv/nosuch?method=GET", [("end",)]),
-    "a wanted subprotocol": ("/v3/watch", [*GOODBYE], [("Sec-WebSocket-Protocol", "Bearer, a.1")]),
-    "an unknown subprotocol": ("/v3/watch", [*GOODBYE], [("Sec-WebSocket-Protocol", "chat")]),
-    "any origin": ("/v3/watch", [*GOODBYE], [("Origin", "http://evil.example")]),
-    "compression": ("/v3/watch", [*GOODBYE],
+    "a wanted subprotocol": ("/v3/watch", [*CLOSING_HANDSHAKE], [("Sec-WebSocket-Protocol", "Bearer, a.1")]),
+    "an unknown subprotocol": ("/v3/watch", [*CLOSING_HANDSHAKE], [("Sec-WebSocket-Protocol", "chat")]),
+    "any origin": ("/v3/watch", [*CLOSING_HANDSHAKE], [("Origin", "http://evil.example")]),
+    "compression": ("/v3/watch", [*CLOSING_HANDSHAKE],
                     [("Sec-WebSocket-Extensions", "permessage-deflate")]),
     "a client that ends without a word": ("/v3/watch", [("say", create("a")), ("take",)]),
 }
@@ -140,7 +139,7 @@ FAULTS = {
 
 
 @pytest.mark.parametrize("payload", CLOSINGS, ids=repr)
-def test_same_goodbye(pair, payload):
+def test_same_closing_handshake(pair, payload):
     script = [("say", create("a")), ("take",), ("say", payload, {"opcode": CLOSE}), ("end",)]
     theirs, ours = pair.both(lambda member: play(member, "/v3/watch", script))
     assert ours == theirs
@@ -213,7 +212,7 @@ CALLS = [
 
 
 def call(member, path, body, headers=()):
-    """The frames that answer one request; JSON in them without its order."""
+    """Returns the frames of the response to one request. The order of their JSON fields is ignored."""
     socket = WebSocket(member.address, path, headers)
     try:
         socket.send(body if isinstance(body, str) else json.dumps(body))
@@ -231,7 +230,7 @@ def test_same_calls(older, number):
 
 
 def test_closing_at_once(older):
-    """What was sent before the closing frame is done."""
+    """A request that is sent before the close frame is executed."""
     for member in older.members:
         for number in range(20):
             socket = WebSocket(member.address, "/v3/kv/put")
@@ -264,7 +263,7 @@ def test_transport_security():
 
 
 def test_hostile(pair):
-    """Ours: messages without bounds, pings whose answers nobody reads, and many silent sockets."""
+    """Our member survives huge messages, pings whose responses nobody reads, and many idle sockets."""
     member = pair.ours
     before = member.memory_kib()
     kept = [WebSocket(member.address, "/v3/watch") for _ in range(200)]
@@ -286,8 +285,8 @@ def test_hostile(pair):
 
 
 def test_slow_readers(start):
-    """Events wait in the history of the key space, not in memory for each client that is slow to
-    take them; all arrive in the end."""
+    """Events for slow clients wait in the history, and not in a buffer for each client. All events
+    arrive in the end."""
     member = start()
     sockets = [WebSocket(member.address, "/v3/watch") for _ in range(8)]
     for socket in sockets:
@@ -298,7 +297,7 @@ def test_slow_readers(start):
         for _ in range(EVENTS):
             client.put("large", "x" * EVENT_BYTES)
         assert client.value("large")
-    # The values themselves, once, and what eight connections may hold.
+    # The limit allows one copy of the values, and the buffers of eight connections.
     assert member.memory_kib() < before + EVENTS * EVENT_BYTES // 1024 + GROWTH_KIB
     versions = []
     while len(versions) < EVENTS:
@@ -310,7 +309,7 @@ def test_slow_readers(start):
 
 
 def test_stopping(pair, start):
-    """A server that ends takes its sockets with it."""
+    """A member closes its WebSockets when it stops."""
     for binary in (v3_reference.ETCD35, harness.OURS):
         member = start(binary=binary)
         idle = WebSocket(member.address, "/v3/watch")
@@ -318,15 +317,15 @@ def test_stopping(pair, start):
         busy.send(create("a"))
         assert busy.next()[0] == TEXT
         member.signal(15)
-        # Whether there is a last word before the end depends on which of the two comes first.
+        # A last message may or may not arrive before the connection closes.
         assert idle.rest()[-1] == ENDED
         assert busy.rest()[-1] == ENDED
         idle.close()
         busy.close()
 
 
-def test_same_refusals_of_strangers(older):
-    """Users and roles are in force from here on. 3.5.1 has other texts for watches, as over gRPC."""
+def test_same_rejections_without_valid_credentials(older):
+    """Authentication stays enabled for the following tests. etcd 3.5.1 has other texts for watches, as over gRPC."""
     for member in older.members:
         with Client(member.client) as client:
             client.call("UserAdd", name="root", password="r")
@@ -339,15 +338,15 @@ def test_same_refusals_of_strangers(older):
         theirs, ours = older.both(
             lambda member, fields=headers: call(member, "/v3/kv/range", {"key": b64("k")}, fields))
         assert ours == theirs, headers
-        script = [("say", create("a")), ("take",), *GOODBYE]
+        script = [("say", create("a")), ("take",), *CLOSING_HANDSHAKE]
         theirs, ours = older.both(
             lambda member, fields=headers: play(member, "/v3/watch", script, fields))
         assert ours == theirs, headers
 
 
 def test_tokens(older):
-    """The etcds at hand do not strip the scheme that their own proxy puts before a token (3.5.32
-    does): only ours lets such a client in."""
+    """Only our member is tested. The reference releases reject these clients, because they do not strip the scheme that
+    their own WebSocket proxy puts before a token (3.5.32 does)."""
     member = older.ours
     answer = post(member, "/v3/auth/authenticate", {"name": "root", "password": "r"})
     token = answer.json()["token"]
@@ -356,7 +355,7 @@ def test_tokens(older):
                     [("Sec-WebSocket-Protocol", "Bearer, wrong"), ("Cookie", f"token={token}")]):
         frames = call(member, "/v3/kv/put", {"key": b64("own"), "value": b64("v")}, headers)
         assert "header" in frames[0][1] and frames[1] == ENDED
-        lines = play(member, "/v3/watch", [("say", create("own")), ("take",), *GOODBYE], headers)
+        lines = play(member, "/v3/watch", [("say", create("own")), ("take",), *CLOSING_HANDSHAKE], headers)
         subprotocol = "Sec-WebSocket-Protocol: Bearer" in lines
         assert subprotocol == (headers[0][0] != "Cookie")
         message = json.loads(lines[-3][1])["result"]

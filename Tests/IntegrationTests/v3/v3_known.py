@@ -1,6 +1,5 @@
-"""Where ours is not etcd on purpose, or not yet: the beginning of a difference and why, by the
-release that ours is compared with. The differential tests leave these out; a difference that is not
-here fails."""
+"""The known differences from etcd, for each release that we compare with. Each entry has the beginning of the reported
+difference, and its reason. The differential tests ignore these differences, and fail for any other."""
 
 RECORDED = {
     "#384 HashKV {}":
@@ -30,5 +29,5 @@ KNOWN = {
 
 
 def unknown(found, release="3.5.1"):
-    """The differences that are not explained here."""
+    """Returns the differences that are not explained here."""
     return [text for text in found if not text.startswith(tuple(KNOWN[release]))]

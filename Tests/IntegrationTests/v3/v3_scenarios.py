@@ -1,6 +1,6 @@
-"""What users of three Python libraries do, as a program: python3 v3_scenarios.py LIBRARY PORT plays
-the scenario against 127.0.0.1:PORT and prints what it saw, one JSON value a line. In a process of
-its own, because etcd3 needs the pure Python protobuf, which is chosen before the first import."""
+"""Typical uses of three Python client libraries. `python3 v3_scenarios.py LIBRARY PORT` runs the scenario against
+127.0.0.1:PORT, and prints each result as a line of JSON. It needs its own process, because etcd3 needs the pure Python
+protobuf, which must be chosen before the first import."""
 
 import asyncio
 import concurrent.futures
@@ -23,7 +23,7 @@ def say(*values):
 
 
 def is_snapshot(image):
-    """Whether the bytes end in the SHA-256 of what comes before."""
+    """Returns whether the bytes end in the SHA-256 of what comes before."""
     return len(image) > 8192 and hashlib.sha256(image[:-32]).digest() == image[-32:]
 
 
@@ -74,7 +74,7 @@ def play_etcd3(port):
     lease.revoke()
     say("revoked", client.get("leased")[0])
     with client.lock("lock", ttl=20) as lock:
-        # A second one would wait, which etcd3 cannot with a tenacity of today.
+        # A second lock would have to wait, which etcd3 cannot do with current releases of the package tenacity.
         say("lock", lock.is_acquired())
     say("free", client.lock("lock", ttl=20).acquire(timeout=5))
     say("members", [(member.name, len(member.peer_urls)) for member in client.members])

@@ -1,5 +1,5 @@
-"""Requests of the services around the keys: Lease, Cluster, Maintenance, Auth (disabled), Lock,
-Election, Health; good and bad."""
+"""Valid and invalid requests of the services Lease, Cluster, Maintenance, Auth (disabled), Lock,
+Election and Health."""
 
 from v3_cases import Ref, case, delete, get, op_delete, op_put, put, txn, when
 
@@ -94,7 +94,7 @@ MAINTENANCE = [
     case("LeaseRevoke", ID=501), case("Compact", revision=1),
     case("Alarm", action="DEACTIVATE", alarm="CORRUPT", memberID=Ref("member")),
     put("m/corrupt", "1"), case("Alarm", alarm=7), case("Alarm"),
-    # Not here: an unknown action, and ACTIVATE without a type, kill etcd 3.5: test_v3_hostile.py.
+    # An unknown action and ACTIVATE without a type crash etcd 3.5, so they are in test_v3_hostile.py.
 ]
 
 DOWNGRADE = [
@@ -123,8 +123,8 @@ AUTH_USERS = [
     case("UserList"), case("AuthStatus"), case("UserDelete", name="root"),
 ]
 
-# Without permissions that hold no key and tokens while auth is off: releases since 3.5.8 and 3.5.10
-# refuse the former and overlook the latter, as ours does.
+# Two cases are left out, in which our member behaves like later releases. Since 3.5.8, etcd rejects permissions that
+# contain no key. Since 3.5.10, it ignores tokens while authentication is disabled.
 AUTH_ROLES = [
     case("RoleAdd"), case("RoleAdd", name="reader"), case("RoleAdd", name="reader"),
     case("RoleAdd", name="writer"), case("RoleList"), case("RoleGet", role="reader"),

@@ -1,4 +1,4 @@
-"""Requests of the KV service: put, range, delete, transactions, compaction; good and bad."""
+"""Valid and invalid requests of the KV service: put, range, delete, transactions and compaction."""
 
 from v3_cases import case, delete, get, op_delete, op_get, op_put, op_txn, put, txn, when
 
@@ -33,7 +33,7 @@ SORTS = [
     *[case("Range", **S, sort_order=order, sort_target=target)
       for order in ("NONE", "ASCEND", "DESCEND")
       for target in ("KEY", "VERSION", "CREATE", "MOD", "VALUE")
-      # Equal versions have no order among each other.
+      # The order of keys with equal versions is undefined.
       if target != "VERSION" or order == "NONE"],
     *[case("Range", **S, sort_order=order, sort_target=target, limit=limit)
       for order in ("ASCEND", "DESCEND") for target in ("KEY", "CREATE", "MOD", "VALUE")
@@ -197,7 +197,7 @@ COMPACTION = [
     txn(success=[op_get("c/k", revision=10)]),
     txn([when("c/k", version=8)], failure=[op_get("c/k", revision=10)], note="not taken"),
     txn(success=[op_put("c/w", "1"), op_get("c/k", revision=10)]), get("c/w"),
-    # Not here: the hash at the compacted revision itself, which later 3.5 releases answer.
+    # The hash at the compacted revision itself is left out, because only later 3.5 releases return it.
     case("HashKV", revision=30), case("HashKV", revision=41), case("HashKV", revision=45),
     case("Compact", revision=50, physical=True), case("HashKV"),
     case("HashKV", revision=52), case("Hash"), get(b"\0", range_end=b"\0"),

@@ -47,7 +47,7 @@ TABLES = {"newer": NEWER, "downgrade": DOWNGRADE, "auth enabled": AUTH}
 
 
 def streamed(**fields):
-    """Everything that a RangeStream sends."""
+    """Returns everything that a RangeStream sends."""
     return [*KEYS, ("open", "RangeStream", ({**S, **fields},), ()), ("all",)]
 
 
@@ -64,7 +64,7 @@ SCRIPTS = {
     "stream of a future revision": streamed(revision=4000),
     "stream with a revision filter": streamed(min_mod_revision=3),
     **{f"stream sorted {order} by {target}": streamed(sort_order=order, sort_target=target)
-       # Not here: NONE by VALUE. 3.7.1 sorts each part by itself and sends keys twice.
+       # NONE by VALUE is left out, because etcd 3.7.1 sorts each part by itself and sends keys twice.
        for order, target in [("NONE", "KEY"), ("ASCEND", "KEY"), ("ASCEND", "MOD"),
                              ("DESCEND", "KEY"), (7, "KEY"), ("NONE", 9)]},
     "stream of a compacted revision": [

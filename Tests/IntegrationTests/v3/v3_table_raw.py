@@ -1,5 +1,5 @@
-"""Requests that break the rules of gRPC or of the gateway: paths, headers, frames and bytes that no
-honest client sends. (name, what is sent)"""
+"""Requests that break the rules of gRPC or of the gateway: paths, headers, frames and bytes that no correct client
+sends. Each table maps the name of a case to its request."""
 
 import json
 
@@ -20,7 +20,7 @@ ASK = message(raw("RangeRequest", key="raw"))
 GRPC = {
     "good": (grpc_headers(PUT), GOOD, True),
     "range": (grpc_headers(RANGE), ASK, True),
-    # Not here: no message at all. etcd never answers that; see test_v3_hostile.py.
+    # A call without a message is in test_v3_hostile.py, because etcd never responds to it.
     "empty message": (grpc_headers(PUT), message(b""), True),
     "empty range": (grpc_headers(RANGE), message(b""), True),
     "unknown service": (grpc_headers("/none.Such/Call"), message(b""), True),
@@ -261,5 +261,5 @@ GATEWAY = {
     ]
 }
 
-# What only ours understands, by design: older prefixes, and base64 as releases from 3.6 on read it.
+# Requests that only our member accepts, by design: older prefixes, and base64 as etcd reads it since 3.6.
 WIDER = {"v3alpha", "base64 without padding", "URL-safe put", "URL-safe read as standard"}

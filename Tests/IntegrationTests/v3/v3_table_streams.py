@@ -1,5 +1,5 @@
-"""Scripts for the streaming calls: watch, keep-alive, observe, health, snapshot. A script is a list
-of steps; what arrives is written down and must be the same everywhere."""
+"""Scripts for the streaming calls: watch, keep-alive, observe, health and snapshot. A script is a list of steps. The
+responses are recorded, and must be the same for every server."""
 
 from v3_cases import Ref, case, delete, op_delete, op_put, put, txn
 
@@ -26,13 +26,13 @@ PROGRESS = send(progress_request={})
 
 
 def take(count):
-    """Reads messages; those of different watches have no order among each other."""
+    """Reads messages. The order of messages from different watches is undefined."""
     return ("take", count)
 
 
-# Nothing comes for a moment.
+# Expects that nothing arrives for a moment.
 QUIET = ("quiet",)
-# The client has said everything; reads how the stream ends.
+# Closes the client's side, and reads how the stream ends.
 END = ("end",)
 HALF_CLOSE = ("half close",)
 # Reads on until the server ends the stream.
@@ -77,7 +77,7 @@ SCRIPTS = {
         create("w/a", start_revision=11), take(1), put("w/a", "4"), put("w/a", "5"),
         put("w/a", "6"), take(1), put("w/a", "7"), take(1))],
     "current revision": [*FILLED, *watching(create("v", start_revision=8), take(2))],
-    # Not here: a negative start revision. 3.5.1 answers by chance, later releases refuse it.
+    # A negative start revision is left out: the response of etcd 3.5.1 varies, and later releases reject it.
     "previous values": watching(
         create("k", prev_kv=True), take(1), put("k", "1"), take(1), put("k", "2"), take(1),
         delete("k"), take(1), put("k", "3"), take(1),

@@ -1,5 +1,5 @@
-"""A WebSocket client by hand (RFC 6455): it sends what it is told to, whether a client may or not,
-and tells what came back, frame by frame."""
+"""A minimal WebSocket client (RFC 6455). It can send frames that the protocol forbids, and returns
+the responses frame by frame."""
 
 import base64
 import os
@@ -20,7 +20,7 @@ def b64(text):
 
 
 class WebSocket:
-    """One connection. `head` is the server's answer to the handshake, without its Date."""
+    """One connection. `head` is the server's response to the handshake, without its Date."""
 
     def __init__(self, address, path, headers=(), handshake=HANDSHAKE, method="GET", tls=False):
         self.socket = socket.create_connection(address, TIMEOUT)
@@ -54,7 +54,7 @@ class WebSocket:
         return data
 
     def send(self, payload, opcode=TEXT, last=True, reserved=0, masked=True, length=None):
-        """One frame; `length` is stated instead of the true one."""
+        """Sends one frame. If `length` is given, the header states it instead of the true length."""
         payload = payload.encode() if isinstance(payload, str) else payload
         count = len(payload) if length is None else length
         mask = 0x80 if masked else 0
@@ -72,12 +72,12 @@ class WebSocket:
         self.socket.sendall(head + payload)
 
     def next(self, timeout=TIMEOUT):
-        """The next frame as (opcode, payload); ENDED at the end of the connection; `None` when
-        nothing comes in time."""
+        """Returns the next frame as (opcode, payload), ENDED at the end of the connection, or
+        `None` after a timeout."""
         self.socket.settimeout(timeout)
         try:
             first, second = self._take(2)
-            assert first & 0xF0 == 0x80 and second & 0x80 == 0, "not a server's whole message"
+            assert first & 0xF0 == 0x80 and second & 0x80 == 0, "not a complete message from a server"
             length = second & 127
             if length == 126:
                 length = struct.unpack(">H", self._take(2))[0]
