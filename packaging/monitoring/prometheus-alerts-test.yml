@@ -239,3 +239,19 @@ tests:
             exp_annotations:
               summary: the keys of c differ from those of other members
               action: This data inconsistency is not repaired automatically. Run etcd-swift diagnose.
+
+  - name: the clients of one member have almost used up their share of its file descriptors
+    interval: 1m
+    input_series:
+      - {series: 'process_open_fds{job="etcd", instance="a"}', values: "49152x20"}
+      - {series: 'process_max_fds{job="etcd", instance="a"}', values: "65536x20"}
+      - {series: 'process_open_fds{job="etcd", instance="b"}', values: "30000x20"}
+      - {series: 'process_max_fds{job="etcd", instance="b"}', values: "65536x20"}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: EtcdFileDescriptorsAlmostUsed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a}
+            exp_annotations:
+              summary: a has 75% of its file descriptors open
+              action: Look for clients that leak connections, or raise the limit of open files.

@@ -130,3 +130,45 @@ def test_example_of_the_grpc_proxy(example):
     example.shell.run(documents.NAMED["grpc-proxy-start"].commands.rstrip() + " >proxy.log 2>&1 &")
     harness.eventually(lambda: '"true"' in example.shell.run("curl http://127.0.0.1:23790/health"), 40, "the proxy")
     example("grpc-proxy-check")
+
+
+def test_example_of_a_mirror(example):
+    shell, destination = example.shell, "http://10.0.1.1:2379"
+
+    def wait_for_copy(*words):
+        harness.eventually(lambda: shell.run(f"etcdctl --endpoints {destination} get --prefix /").split() == [*words],
+                           40, f"a copy with {words}")
+    shell.run(f"""ip address add 10.0.1.1 dev lo
+        etcd-swift --name copy --listen-peer-urls http://10.0.1.1:2380 \\
+            --listen-client-urls {destination} --advertise-client-urls {destination} >copy.log 2>&1 &
+        etcdctl put /app/old 1; etcdctl put /other 2""")
+    wait_for_copy()
+    shell.run(documents.NAMED["make-mirror"].commands.rstrip() + " >mirror.log 2>&1 &")
+    wait_for_copy("/app/old", "1")
+    shell.run("etcdctl del /app/old; etcdctl put /app/new 3")
+    wait_for_copy("/app/new", "3")
+
+
+def test_example_of_ipv6(terminal, tmp_path):
+    """Two of the three members have the manual's settings and certificates. They share a host, so the second one
+    has another client port."""
+    if not os.path.exists("/proc/net/if_inet6"):
+        pytest.skip("no IPv6 loopback here")
+    shell = terminal("shell")
+    shell.run(documents.NAMED["authority"].commands)
+    shell.run(documents.NAMED["certificates"].commands.replace("10.0.0.", "fd00::"))
+    page = (documents.MANUAL / "network.md").read_text()
+    first = re.search(r"## IPv6.*?```ini\n(.*?)```", page, re.DOTALL)[1]
+    second = first.replace('"https://[fd00::1]', '"https://[fd00::2]').replace(":2379", ":2479")
+    for number, settings in enumerate([first, second]):
+        name = f"infra{number}"
+        (tmp_path / name).write_text(settings)
+        # All connections between the addresses of one host come from the address that they go to.
+        shell.run(f"""ip address add fd00::{number + 1} dev lo nodad
+            {harness.OURS} --config-file ~/{name} --name {name} --cert-file {name}.crt --key-file {name}.key \\
+                --peer-cert-file peer-{name}.crt --peer-key-file peer-{name}.key --peer-trusted-ca-file peer-ca.crt \\
+                --peer-skip-client-san-verification >{name}.log 2>&1 &""")
+    client = f"{harness.OURS} ctl --cacert ca.crt --endpoints"
+    harness.eventually(lambda: shell.run(f"{client} 'https://[fd00::2]:2479' put a b") == "OK\n", 40, "a write")
+    for host in ("[fd00::1]", "127.0.0.1"):
+        assert shell.run(f"{client} 'https://{host}:2379' get a") == "a\nb\n"

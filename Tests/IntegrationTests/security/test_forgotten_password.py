@@ -1,0 +1,44 @@
+"""The manual's steps reset a forgotten root password, keep the data, and leave no second way in."""
+
+import os
+
+import pytest
+
+import examples
+import harness
+from recovery import assert_recovered
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd reads no KEY=VALUE file")
+
+
+def test_reset(closing, tmp_path):
+    member = closing(harness.Member("infra0", flags=["--bcrypt-cost=4"]))
+    flags = member.standard_flags()
+    settings = "\n".join(f"ETCD_{flag[2:].upper().replace('-', '_')}={value}"
+                         for flag, value in zip(flags[::2], flags[1::2]))
+    file = tmp_path / "etcd-swift.conf"
+    file.write_text(settings)
+    places = {"2479": harness.free_port(), "/etc/etcd-swift": tmp_path, "systemctl": "true",
+              "chgrp etcd-swift": f"chgrp {os.getgid()}"}
+
+    def restart():
+        member.kill()
+        member.start(command=[f"--config-file={file}", *member.flags])
+        harness.eventually(lambda: "ready to serve client requests" in member.current_log(), 40, "the startup")
+
+    def ctl(line):
+        return harness.run([harness.OURS, "ctl", "--endpoints", member.client, *line.split()])
+    restart()
+    for line in ("put key value", "user add root:forgotten", "user grant-role root root", "auth enable"):
+        assert ctl(line).returncode == 0, line
+
+    examples.run("reset-prepare", places)
+    restart()
+    examples.run("reset-password", places, member.client, environment={"ETCDCTL_USER": "root:guess"},
+                 answer="new\nnew\n")
+    examples.run("reset-finish", places)
+    restart()
+
+    assert_recovered([member], {"key": "value"}, user=("root", "new"))
+    assert "authentication failed" in ctl("--user root:forgotten get key").stderr
+    assert [*tmp_path.iterdir()] == [file] and file.read_text().strip() == settings
