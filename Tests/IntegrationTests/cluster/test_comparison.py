@@ -25,7 +25,7 @@ SECONDS = float(os.environ.get("ETCD_SWIFT_FALSE_ALARM_SECONDS", "0"))
 OURS = releases.OURS[0]
 AGREES = "the keys agree with those of the majority"
 OLD_CLUSTER = "data conflicts with that of its peers"
-ALARM_WORDS = ("inconsistency", "damage", "repair")
+ALARM_WORDS = ("inconsistency", "damage", "corrupted", "found corruption", "repair")
 OFTEN = ["--compare-interval=200ms"]
 
 
