@@ -52,12 +52,12 @@ class Contest:
         self.stopping = threading.Event()
         self.errors = collections.Counter()
 
-    def compete(self, number):
+    def compete(self, number, flags):
         first = number % len(self.endpoints)
         while not self.stopping.is_set():
             with contextlib.closing(Command(
                     harness.OURS, self.endpoints[first:] + self.endpoints[:first],
-                    f"--user=app:{PASSWORD}", "lock", "job", f"--ttl={TTL}", "--",
+                    f"--user=app:{PASSWORD}", "lock", "job", f"--ttl={TTL}", *flags, "--",
                     "sh", "-c", JOB, "sh", self.directory, str(number),
                     group=self.groups[number])) as command:
                 eventually(lambda: command.code is not None or self.stopping.is_set(),
@@ -65,6 +65,22 @@ class Contest:
                 if command.code:
                     self.errors[command.errors().strip().rpartition("\n")[2]] += 1
                     self.stopping.wait(0.2)
+
+    @contextlib.contextmanager
+    def competing(self, numbers, *flags):
+        """Runs the clients with these numbers, and with these further flags of `lock`."""
+        with concurrent.futures.ThreadPoolExecutor(CLIENTS) as threads:
+            clients = [threads.submit(self.compete, number, flags) for number in numbers]
+            try:
+                yield
+            finally:
+                self.stopping.set()
+                acquisitions = collections.Counter(self.lines("holders"))
+                print(f"acquisitions by client: {dict(acquisitions)}\nerrors: {dict(self.errors)}")
+        for client in clients:
+            client.result()
+        assert len(acquisitions) == len(clients)
+        assert any("session expired" in error for error in self.errors)
 
     def lines(self, name):
         path = self.directory / name
@@ -157,21 +173,27 @@ class Contest:
                 return
 
 
+def new_contest(closing, directory, members):
+    cluster = closing(cluster_of(members, fault_tools.short_tokens(directory, TOKEN_SECONDS))).start()
+    closing(Observer(cluster.leader())).enable_users("app")
+    return Contest(cluster, directory, harness.SEED)
+
+
+def test_no_overlap_after_a_partition_or_an_expired_token(tmp_path, closing):
+    """Both faults once let two commands run at the same time. These commands obey SIGTERM, and get it two seconds
+    before the lease can expire, so the test can run beside others."""
+    contest = new_contest(closing, tmp_path, members=1)
+    with contest.competing([0, 2], "--kill-after=2s"):
+        for fault in (contest.cut_off_holder, contest.expire_tokens):
+            with contest.long_command() as holder:
+                fault(holder)
+            contest.progress(2)
+            assert not contest.lines("overlaps")
+
+
 # Other tests could delay the end of a command, and an overlap must not get a second run.
 @pytest.mark.alone
 def test_commands_never_overlap(tmp_path, closing):
-    cluster = closing(cluster_of(3, fault_tools.short_tokens(tmp_path, TOKEN_SECONDS))).start()
-    closing(Observer(cluster.leader())).enable_users("app")
-    contest = Contest(cluster, tmp_path, harness.SEED)
-    with concurrent.futures.ThreadPoolExecutor(CLIENTS) as threads:
-        clients = [threads.submit(contest.compete, number) for number in range(CLIENTS)]
-        try:
-            contest.run(float(os.environ.get("ETCD_SWIFT_LOCK_SECONDS", 25)))
-        finally:
-            contest.stopping.set()
-            acquisitions = collections.Counter(contest.lines("holders"))
-            print(f"acquisitions by client: {dict(acquisitions)}\nerrors: {dict(contest.errors)}")
-    for client in clients:
-        client.result()
-    assert len(acquisitions) == CLIENTS
-    assert any("session expired" in error for error in contest.errors)
+    contest = new_contest(closing, tmp_path, members=3)
+    with contest.competing(range(CLIENTS)):
+        contest.run(float(os.environ.get("ETCD_SWIFT_LOCK_SECONDS", 25)))
