@@ -185,6 +185,9 @@ extension Core {
         }
         guard response.index <= log.lastIndex else {
             events.append(.droppedInvalidMessage(from: response.from, response.kind))
+            // The follower has committed entries that this leader lacks. It can notice that only
+            // from the terms of the leader's entries, which an empty probe does not show.
+            tracker.members[member].repeatEntries()
             return
         }
         let wasPaused = tracker.members[member].isPaused

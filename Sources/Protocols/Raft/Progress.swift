@@ -202,6 +202,9 @@ struct Progress: Sendable {
         flowPaused = !takesEntries
     }
 
+    /// Lets the next probe carry entries again.
+    mutating func repeatEntries() { hasProbed = false }
+
     /// Frees the window of the appends up to `index`.
     mutating func acknowledged(upTo index: LogIndex) {
         inflights.free(upTo: index)

@@ -341,6 +341,17 @@ struct RawNodeTests {
         #expect(bench.acknowledge(from: 2, index: 5).flatMap(\.entries).map(\.index) == [6])
     }
 
+    @Test("a probe is repeated with its entries for a follower that is ahead of the leader")
+    func probeOfFollowerThatIsAhead() {
+        let leader = Bench(log: [1, 1])
+        leader.lead()
+        let beat = Message(.heartbeatResponse, from: 2, term: leader.status.term)
+        #expect(leader.step(beat).map(\.entries.count) == [0])
+        // The follower responds with its commit index, because the empty probe matches its log.
+        #expect(leader.acknowledge(from: 2, index: 9).isEmpty)
+        #expect(leader.step(beat).flatMap(\.entries).map(\.index) == [3])
+    }
+
     @Test("a snapshot without a receiver is not sent, and the driver is notified")
     func snapshotNotWanted() {
         let bench = Bench()
