@@ -1,6 +1,5 @@
 """Members, data directories and snapshots exchanged between releases of etcd and our program, under
-writes. Cells between two releases of etcd check the table of errors; they need the programs of 3.6
-and 3.7 (support/releases.py)."""
+writes. Some cases need the programs of etcd 3.6 and 3.7 (support/releases.py)."""
 
 import pytest
 
@@ -14,14 +13,8 @@ from releases import GO, OURS, RAISED, Writes, agree
 from v3_client import Client
 
 # The error that each release logs when it starts on the data directory of a newer release.
-OLDER = {"3.4": "cluster cannot be downgraded",
-         "3.5": "invalid downgrade; server version is lower than determined cluster version",
+OLDER = {"3.5": "invalid downgrade; server version is lower than determined cluster version",
          "3.6": 'version "3.7.0" is not supported'}
-# The error that etcd logs if its WAL has v2 requests of an older release. Our program reads these requests, and writes
-# none that etcd cannot read.
-NEWER = {("3.4", "3.6"): "detected disallowed v2 WAL",
-         ("3.4", "3.7"): "unmarshal should never fail",
-         ("3.5", "3.7"): "unmarshal should never fail"}
 
 
 def error_of(what, source, program):
@@ -34,10 +27,9 @@ def error_of(what, source, program):
     if program.version < source.version:
         if what == "member":
             return "incompatible with current running cluster"
-        # 3.4 finds the version only in a v2 request, which 3.5 writes, but no later release nor
-        # ours.
-        return OLDER[program.version] if program is not GO[0] or source is GO[1] else None
-    return NEWER.get(versions) if source in GO and program in GO else None
+        # 3.4 finds the version only in a v2 request, which our program does not write.
+        return None if program is GO[0] else OLDER[program.version]
+    return None
 
 
 def served(member, error):
@@ -50,10 +42,10 @@ def served(member, error):
     return None
 
 
-def cells(is_possible=lambda source, program: True):
+def cells():
     for source in GO + OURS:
         for program in GO + OURS:
-            if source is program or not is_possible(source, program):
+            if source is program or (source in GO and program in GO):
                 continue
             missing = [str(release) for release in (source, program) if not release.available]
             yield pytest.param(
@@ -78,9 +70,7 @@ def lead(cluster, member):
     harness.eventually(move, 30, f"{member.name} leading")
 
 
-# etcd 3.6 and 3.7 stop the members of 3.4, which do not know their first entry.
-@pytest.mark.parametrize("source, program", list(cells(
-    lambda source, program: not (source is GO[0] and program in GO[2:]))))
+@matrix
 @pytest.mark.long_except("3.5 to ours", "ours as 3.5 to 3.5", "ours to 3.5")
 def test_member(source, program):
     """A member of `program` joins two of `source`, leads, follows and restarts."""

@@ -8,7 +8,6 @@ import subprocess
 from v3_reference import ETCDCTL34, ETCDCTL35
 
 TOOLS = {"3.4": ETCDCTL34, "3.5": ETCDCTL35}
-FORMATS = ("simple", "json", "fields", "table")
 
 RULES = [(re.compile(pattern), text) for pattern, text in [
     (r"\b\d+(\.\d+)?(ns|µs|ms|s)\b(?!\()", "TIME"),

@@ -1,4 +1,4 @@
-"""Runs every v3 command of etcdctl 3.4 and 3.5 in every output format against etcd 3.5 and against our program, with
+"""Runs every v3 command of etcdctl 3.4 and 3.5 against etcd 3.5 and against our program, with
 one member and with three. Outputs and exit codes must be equal, apart from values that the servers choose. `check perf`
 and `check datascale` are left out, because they are load tests that take a minute."""
 
@@ -12,7 +12,7 @@ import harness
 import v3_reference
 from ctl_scripts import AUTH, KV, KV35, LEASES, STATE, TXNS, at, commands
 from v3_client import Client
-from v3_ctl import FORMATS, Ctl, TOOLS, stop
+from v3_ctl import Ctl, TOOLS, stop
 from v3_reference import ETCD35
 from v3_twins import Twins
 
@@ -52,6 +52,8 @@ def check(found, total):
                                *found]), pytrace=False)
 
 
+# JSON has all fields of a response, so the formats `fields` and `table` show nothing more about the server.
+FORMATS = ["simple", "json"]
 GROUPS = {"keys": KV, "leases": LEASES, "auth": AUTH, "state": STATE}
 
 
@@ -132,7 +134,7 @@ def test_snapshot_commands(tool, tmp_path):
             for key in range(50):
                 with_client(member, lambda c, key=key: c.put(f"s/{key}", "x" * 100))
             outputs.append(side.run(tool, "snapshot", "save", str(file)))
-            for output in FORMATS:
+            for output in (*FORMATS, "fields", "table"):
                 code, lines, errors = side.run(tool, "-w", output, "snapshot", "status", str(file))
                 lines = [re.sub(r"^(\| )?[0-9a-f]{5,8}|(?<=Hash. : )\d+", "HASH", line)
                          for line in lines]
