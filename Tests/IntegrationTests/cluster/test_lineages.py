@@ -99,7 +99,7 @@ def test_boot_without_volumes(closing, reference, first_program):
     assert_recovered([third.start(), first, second], keys, only="key")
 
 
-@pytest.mark.long
+@pytest.mark.long_except("False")
 @pytest.mark.parametrize("restarts", [False, True])
 def test_boot_without_volumes_beside_etcd(closing, reference, restarts):
     """No lineage reveals the mistake, but the leader lacks committed entries. etcd also ends with all keys."""
@@ -124,7 +124,7 @@ def test_boot_without_volumes_beside_etcd(closing, reference, restarts):
     assert_recovered(cluster.members, keys, only="key")
 
 
-@pytest.mark.long
+@pytest.mark.long_except("False")
 @pytest.mark.parametrize("was_replaced", [False, True])
 def test_empty_cluster_of_etcd_is_ahead(closing, reference, was_replaced):
     """The member is not ahead of the leader, and no lineage reveals the mistake. With etcd, the member keeps its keys,
@@ -157,7 +157,7 @@ def test_empty_cluster_of_etcd_is_ahead(closing, reference, was_replaced):
     assert_recovered(others, keys, only="key", down=[first])
 
 
-@pytest.mark.long
+@pytest.mark.long_except("new-ours")
 @pytest.mark.parametrize("state, peers", [("new", "ours"), ("auto", "ours"), ("new", "etcd")])
 def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, peers):
     """The member's --initial-cluster lists only itself, so it bootstraps its cluster again. etcd panics here."""
@@ -183,7 +183,6 @@ def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, p
     assert_recovered([first.start(settings), *others], keys, only="key")
 
 
-@pytest.mark.long
 def test_migration_after_a_restore_on_one_member_of_etcd(closing, start, reference, tmp_path):
     """The two members that have started empty reach a higher revision. The restored member keeps its
     keys, as in etcd."""
@@ -207,7 +206,6 @@ def test_migration_after_a_restore_on_one_member_of_etcd(closing, start, referen
     assert read(restored, "key") == keys and not has_moved_files(restored)
 
 
-@pytest.mark.long
 def test_restore_on_one_member(closing, backup):
     """The other two members start empty. The restored member keeps its keys, as in etcd."""
     cluster = closing(harness.Cluster(3))
@@ -302,7 +300,7 @@ def test_all_members_revert_to_older_copies(closing):
     assert_recovered(cluster.members, older, only="key")
 
 
-@pytest.mark.long
+@pytest.mark.long_except("False")
 @pytest.mark.parametrize("has_equal_terms", [False, True])
 def test_quorum_reverts_while_the_third_member_is_down(closing, has_equal_terms):
     """The third member reports a conflict. With etcd, it stays behind until a snapshot replaces its data."""

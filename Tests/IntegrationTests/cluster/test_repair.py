@@ -25,8 +25,8 @@ import examples
 import harness
 import rawhttp
 import releases
-from corrupt import (LOST_QUORUM, REPAIRED, SECONDS, destroy_database, encoded, fill, flip, has_moved_files,
-                     last_entry, move_leader, overwrite_wal_end, paths, put, read, roll_back, save, wait_for_log)
+from corruption import (LOST_QUORUM, REPAIRED, SECONDS, destroy_database, encoded, fill, flip, has_moved_files,
+                        last_entry, move_leader, overwrite_wal_end, paths, put, read, roll_back, save, wait_for_log)
 from notify_socket import NotifySocket
 from recovery import assert_recovered
 from v3_client import Client, done
@@ -299,7 +299,6 @@ def test_beside_etcd_with_a_voter_down(closing):
     assert_recovered(cluster.members, keys, only="key")
 
 
-@pytest.mark.long
 def test_volume_is_mounted_while_the_member_waits(closing):
     """The waiting member notices its volume without a restart. etcd panics until the volume is mounted."""
     cluster = closing(harness.Cluster(3)).start()
@@ -405,7 +404,6 @@ def test_corrupted_end_of_every_wal(closing, data, records):
         harness.eventually(lambda: member.value("/v2") == "kept", SECONDS, "the v2 key")
 
 
-@pytest.mark.long
 def test_short_wal_without_peers(start):
     """The member exits with advice. etcd starts with all keys, but loses the first writes that it acknowledges."""
     member = start()
@@ -518,7 +516,7 @@ def test_outvoted_member(from_etcd):
     assert not any(map(has_moved_files, cluster.members[1:]))
 
 
-@pytest.mark.long
+@pytest.mark.long_except("False")
 @pytest.mark.parametrize("is_right_one_down", [False, True])
 def test_sources_that_disagree(from_etcd, is_right_one_down):
     """The third member has lost its database. With etcd, it panics, and the second member keeps the right value."""

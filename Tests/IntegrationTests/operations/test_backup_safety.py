@@ -90,7 +90,6 @@ def test_empty_start(start, closing, url, tmp_path):
     assert names(url) == {row[0] for row in rows} - good
 
 
-@pytest.mark.long
 def test_second_cluster(start, url):
     """A staging cluster has the same URL. Each cluster makes its own backups, and keeps those of the other cluster."""
     first = start(flags=backing_up(url, "0"))
@@ -185,7 +184,6 @@ def test_recovery_begins_a_new_backup_line(start, url, tmp_path, how):
     assert_recovered([member], {})
 
 
-@pytest.mark.long
 def test_copy_with_a_shorter_interval(start, closing, url):
     """The backup line shows that its next backup is not due for a long time, so the original may still be running."""
     member = start(flags=["--backup-url", url, "--backup-interval", "1s", "--backup-retention", "0"])

@@ -315,6 +315,7 @@ class Operator:
         if machine not in self.serving:
             return None
         old, machine.forwarders = copy.copy(machine), []
+        harness.running[harness.running.index(machine)] = old
         client, peer = (f"{self.scheme}://127.0.0.1:{harness.free_port()}" for _ in range(2))
         try:
             self._install(to or machine.program, machine)
