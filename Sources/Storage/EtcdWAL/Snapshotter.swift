@@ -95,6 +95,9 @@ package final class Snapshotter {
         try fileSystem.info(directory) == nil ? [] : fileSystem.list(directory)
     }
 
+    /// The paths of the files that `loadNewest` could not decode, until `removeLeftOvers`.
+    package var corruptedPaths: [String] { corrupted.sorted().map { "\(directory)/\($0)" } }
+
     /// Renames the corrupted files that `loadNewest` has found to `*.broken`, and deletes the
     /// temporary files that an interrupted write has left.
     package func removeLeftOvers() throws(WALError) {

@@ -8,6 +8,7 @@ import struct
 
 import pytest
 
+import corruption
 import examples
 import harness
 from recovery import assert_recovered
@@ -150,6 +151,20 @@ def test_no_snap_directory(directory):
     shutil.rmtree(directory.database.parent)
     assert "next: Start the member" in directory.tool("check").stdout
     assert_recovered([directory.member.start()], written(PUTS), only="")
+
+
+def test_corrupted_snapshot_file_is_logged(start):
+    """The member can start without the file, but its disk may be failing. etcd logs `snap: crc mismatch`."""
+    member = start(flags=["--snapshot-count=5"])
+    keys = corruption.fill(member, 12)
+    folder = pathlib.Path(member.data_dir, "member/snap")
+    harness.eventually(lambda: [*folder.glob("*.snap")], 30, "a snapshot")
+    member.terminate()
+    for file in (files := [*folder.glob("*.snap")]):
+        file.write_bytes(file.read_bytes().replace(b"infra0", b"infra1"))
+    assert_recovered([member.start()], keys)
+    entry = corruption.last_entry(member, "ignoring a file that fails its checksum")
+    assert pathlib.Path(entry["path"]) in files and pathlib.Path(entry["copy"]).exists()
 
 
 @pytest.mark.smoke

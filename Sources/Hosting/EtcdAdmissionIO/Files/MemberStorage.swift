@@ -46,6 +46,11 @@ package struct MemberStorage: Sendable {
                     "copy": "\(tear.path).broken",
                 ])
         }
+        for path in opened.corruptedSnapshots {
+            logger.warning(
+                "ignoring a file that fails its checksum; check the disk",
+                metadata: ["path": "\(path)", "copy": "\(path).broken"])
+        }
         let cluster = try Bootstrap.restoreState(of: opened, into: v2State)
         if cluster.isRemoved(opened.localID) { throw BootstrapError.removed }
         logger.info(

@@ -105,6 +105,8 @@ package struct OpenedWAL {
     package let snapshot: Snapshot?
     /// The incomplete write that was removed from the end of the WAL.
     package var tear: (path: String, offset: Int)?
+    /// The former paths of the corrupted snapshot files, which were renamed to `*.broken`.
+    package var corruptedSnapshots: [String] = []
     /// Whether the database has applied entries that the WAL has yet to receive, as after a repair.
     package var isBehindDatabase = false
 
@@ -245,6 +247,7 @@ package enum Bootstrap {
                 throw WALError(.corrupt, "\(directory.wal): the WAL has no member ID")
             }
             try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
+            let corruptedSnapshots = snapshotter.corruptedPaths
             try snapshotter.removeLeftOvers()
             if plan.contents.invalidEnd != nil {
                 try RepairFiles(directory, in: fileSystem).update {
@@ -264,6 +267,7 @@ package enum Bootstrap {
                 wal: wal, snapshotter: snapshotter, localID: MemberID(metadata.nodeID),
                 clusterID: metadata.clusterID, hardState: plan.contents.hardState,
                 entries: plan.contents.entries, snapshot: plan.snapshot, tear: tear,
+                corruptedSnapshots: corruptedSnapshots,
                 isBehindDatabase: plan.isBehindDatabase)
         } catch {
             throw BootstrapError("cannot open the data directory", cause: error)
