@@ -13,7 +13,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd reads no
 
 def test_reset(closing, tmp_path):
     member = closing(harness.Member("infra0", flags=["--bcrypt-cost=4"]))
-    flags = member.standard_flags()
+    flags = [*member.standard_flags(), "--client-cert-allowed-hostname", "app.example"]
     settings = "\n".join(f"ETCD_{flag[2:].upper().replace('-', '_')}={value}"
                          for flag, value in zip(flags[::2], flags[1::2]))
     file = tmp_path / "etcd-swift.conf"
