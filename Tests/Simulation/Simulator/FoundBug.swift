@@ -12,6 +12,8 @@ package enum FoundBug: String, Sendable, CaseIterable {
     /// With an etcd 3.7 member, the keys were lost.
     case v2KeysInLoweredCluster
     /// A replacement took the ID of the lost member from the list of a cluster without a leader.
+    /// The plan replaces a member during the bootstrap, but CI's seeds no longer reach that state.
+    /// `JoinProcedureTests` guards against the bug itself.
     case replacementWithLostID
     /// After a failed fsync, the next startup relied on data that existed only in the page cache.
     case failedSync
