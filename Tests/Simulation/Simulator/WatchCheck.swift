@@ -154,7 +154,7 @@ struct WatchCheck {
 
     private func broken(_ what: String) -> Violation {
         Violation(
-            description: "a watch of \(range.start.text)..\(range.end.text) from \(next): \(what)")
+            description: "a watch of \([range.start.text, range.end.text]) from \(next): \(what)")
     }
 }
 
