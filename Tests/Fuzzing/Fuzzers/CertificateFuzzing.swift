@@ -18,20 +18,20 @@ enum CertificateFuzzing {
             }
             certificates.append(certificate)
         }
-        guard let leaf = certificates.first, let authority = certificates.last else { return false }
+        guard let leaf = certificates.first, let ca = certificates.last else { return false }
         // A changed name breaks its signature, so that the verifier would not come this far.
         for certificate in certificates {
             _ = certificate.expiry(now: certificate.notBefore - 1)
             _ = certificate.expiry(now: certificate.notAfter + 1)
             _ = SourceAddressCheck(certificate: certificate, source: host).decision()
-            try? authority.extensions.nameConstraints?.check(certificate.extensions.names ?? [])
+            try? ca.extensions.nameConstraints?.check(certificate.extensions.names ?? [])
         }
         let shown = certificates.count == 1 ? certificates : Array(certificates.dropLast())
         let now = leaf.notBefore
         promise(
             (try? CertificateVerifier([]).verify(certificates, as: .client, now: now)) == nil,
-            "a certificate is trusted without an authority")
-        let verifier = CertificateVerifier([authority])
+            "a certificate is trusted without a CA")
+        let verifier = CertificateVerifier([ca])
         let asClient = try? verifier.verify(shown, as: .client, now: now)
         let asServer = try? verifier.verify(shown, as: .server(host: host), now: now)
         promise(

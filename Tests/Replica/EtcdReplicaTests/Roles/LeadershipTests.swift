@@ -337,8 +337,8 @@ struct LeaseLeadershipTests {
         fixture.replica.status.publish(leadsUntil: Instant(nanoseconds: .max))
         fixture.v3.lessor.checkpoint(
             id: 5, remainingTTL: 3, backend: fixture.v3.backend, persists: false)
-        let renewal = LeaseQuery(.renew(5), from: .client(CallContext()), handler: fixture.handler)
-        #expect(ProcedureBench(renewal, on: fixture).outcome == nil)
+        let query = LeaseQuery(.renew(5), from: .client(CallContext()), handler: fixture.handler)
+        #expect(ProcedureBench(query, on: fixture).outcome == nil)
         #expect(fixture.consensus.proposals.map(\.forwarding) == [.leaderOnly(1)])
     }
 }
