@@ -417,7 +417,7 @@ request.perm.permType, request.perm.key = 2, b"k"
 stub.RoleGrantPermission(request)
 stub.AuthEnable(etcdrpc.AuthEnableRequest())
 
-def login(name, password):
+def connect_as(name, password):
     # The library sends tokens over TLS only; without it they travel as metadata.
     client = etcd3.client(port=port)
     answer = stub.Authenticate(etcdrpc.AuthenticateRequest(name=name, password=password))
@@ -425,11 +425,11 @@ def login(name, password):
     client.watcher = etcd3.watch.Watcher(
         etcdrpc.WatchStub(client.channel), timeout=client.timeout, metadata=client.metadata)
     return client
-root, user = login("root", "rp"), login("u", "p")
+root, user = connect_as("root", "rp"), connect_as("u", "p")
 user.put("k", "1")
 print(user.get("k")[0], root.get("k")[0])
 for what in (lambda: user.put("z", "1"), lambda: plain.get("k"), lambda: user.delete("k2"),
-             lambda: login("u", "x")):
+             lambda: connect_as("u", "x")):
     try:
         what()
         print("allowed")
