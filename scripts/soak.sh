@@ -14,7 +14,8 @@ mkdir -p "$logs"
 # Each part keeps `ran` up to date, and all but `etcd` return at their first failure.
 seeds() {
     scripts/swift.sh build -c release --product etcd-sim || return
-    local first=$((10 ** 9 + RANDOM * 10 ** 6)) count=0 end=$((SECONDS + share))
+    # etcd-sim accepts seeds below 2^32, and RANDOM is below 2^15.
+    local first=$((10 ** 9 + RANDOM * 10 ** 5)) count=0 end=$((SECONDS + share))
     while ((SECONDS < end)); do
         ran="$((count + 100)) seeds from $first, also with --corruption and --operator"
         for mode in "" --corruption --operator; do

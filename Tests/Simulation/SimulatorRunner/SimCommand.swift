@@ -14,6 +14,7 @@ struct SimOptions {
           --operator               makes the mistakes of operators, and follows the advice
           --bug, --found-bugs      runs the seeds with the plan of a found bug, or of each one
           --mutation, --mutations  plants a bug; or each one, which one of the seeds must find
+        numbers: from 0 to \(UInt32.max); at least 1 worker
         found bugs: \(FoundBug.allCases.map(\.rawValue).joined(separator: " "))
         mutations: \(Mutation.allCases.map(\.rawValue).joined(separator: " "))
         """
