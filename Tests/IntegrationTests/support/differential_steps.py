@@ -297,15 +297,18 @@ class Operator:
         return has_ended
 
     def reboot(self, machine):
-        """Stops the member just before a keep-alive of its local client is due, which etcd's client sends after a
-        third of the TTL. The member stays down so long that the lease survives only if its TTL restarts."""
+        """Stops the member some time after the last keep-alive of its local client, and starts it later.
+
+        The two waits together exceed the TTL, so the lease survives only if its TTL restarts at the stop. They are
+        equal, which leaves a busy machine as much time as possible for both the stop and the start."""
         if not machine.alive() or not (application := self.clients.local.get(machine.label)):
             return None
+        wait = differential_clients.LEASE_SECONDS / 2 + 1
         application.keeps_alive = False
-        self.sleep(differential_clients.LEASE_SECONDS / 3)
+        self.sleep(wait)
         has_ended = self.stop(machine)
         application.keeps_alive = True
-        self.sleep(differential_clients.LEASE_SECONDS * 0.8)
+        self.sleep(wait)
         self.start(machine)
         return has_ended
 
