@@ -28,6 +28,11 @@ ANYWHERE = [
     (r"\btry!", "a failure that nobody sees"),
     (r"@Suite\b(?!.*\.oneAtATime)", "a suite needs the trait .oneAtATime"),
 ]
+# Random input that a test cannot repeat, by the suffix of the file.
+UNSEEDED = {
+    ".py": r"urandom|\b(import|from) (secrets|uuid)\b|\b(Random|seed)\(\)",
+    ".swift": r"SystemRandomNumberGenerator|\b(UUID|shuffled?|random|randomElement)\(\)|\.random\(in:(?!.*using:)",
+}
 UNCHECKED_LIMIT = 5
 LINES_MAX, LINES_WITHOUT_REASON = 1000, 500
 COLUMNS = 100
@@ -111,6 +116,15 @@ def check_citations():
         problems.extend(f"{path}: cites {each.strip()}, which does not exist" for each in missing)
 
 
+def check_seeds():
+    """Tests have no unseeded random input. A Swift string may be random, such as the name of a temporary file."""
+    for suffix, pattern in UNSEEDED.items():
+        for path in sorted(pathlib.Path("Tests").rglob(f"*{suffix}")):
+            for number, line, code in code_lines(path.read_text()):
+                if path.parts[1] != "Benchmarks" and re.search(pattern, code if suffix == ".swift" else line):
+                    problems.append(f"{path}:{number}: random input without a seed; see Tests/README.md")
+
+
 def main():
     unchecked = 0
     for path in sorted(pathlib.Path("Sources").rglob("*.swift")):
@@ -128,6 +142,7 @@ def main():
         if re.search(r"^(package )?import (RuntimePosix|EtcdNet|EtcdTLS|EtcdHTTP|NIO)", path.read_text(), re.M):
             problems.append(f"{path}: the simulator may not touch the real world")
     check_citations()
+    check_seeds()
     if unchecked > UNCHECKED_LIMIT:
         problems.append(f"{unchecked} unchecked Sendable claims; {UNCHECKED_LIMIT} are allowed")
     allowed = {"Package.swift", "Sources", "Tests", "config", "packaging", "scripts", "README.md"}

@@ -4,6 +4,7 @@ run our servers with many threads, long tests run only on request, and a skip ne
 
 import gc
 import os
+import random
 import re
 import signal
 import subprocess
@@ -117,6 +118,8 @@ def threads_of(item):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
+    # Tests that share a cluster draw different keys. The node ID is no seed, because xdist changes it.
+    random.seed(f"{harness.SEED} {item.path.name} {item.name}")
     harness.diagnoses = not harness.TESTING_REFERENCE and bool(
         item.get_closest_marker("long") or os.environ.get("ETCD_SWIFT_DIAGNOSE")
         or zlib.crc32(item.name.encode()) % DIAGNOSED_SHARE == 0)

@@ -92,7 +92,7 @@ def churn(member):
             while not stopping.is_set():
                 for _ in range(CHANCE.randrange(1, 30)):
                     last = client.call("Put", key=f"k{CHANCE.randrange(20)}", timeout=2,
-                                       value=os.urandom(CHANCE.choice([10, 20_000])))
+                                       value=random.randbytes(CHANCE.choice([10, 20_000])))
                 if CHANCE.random() < 0.6:
                     end = CHANCE.choice(["k15", "l"])
                     last = client.call("DeleteRange", key="k", range_end=end, timeout=2)

@@ -17,7 +17,6 @@ import socket
 import sys
 import threading
 import time
-import uuid
 
 import pytest
 
@@ -47,7 +46,7 @@ class Three(harness.Cluster):
 
     def mark(self, *members):
         """Returns a new value that is in the files of these members, in a place that no write changes."""
-        values = [uuid.uuid4().hex for _ in range(3)]
+        values = [random.randbytes(16).hex() for _ in range(3)]
         for value in values:
             # These fill the page of the first value, which the member would write again from memory.
             for _ in range(6 if value == values[1] else 0):

@@ -2,7 +2,7 @@
 restore them, and compare them with the history. Corrupted and missing backups must be detected."""
 
 import json
-import os
+import random
 import re
 import shutil
 import subprocess
@@ -238,7 +238,7 @@ def test_s3(s3, start, closing, tmp_path):
                "--backup-s3-endpoint", address])
     with Client(member.client) as client:
         for number in range(10):
-            client.put(f"large{number}", os.urandom(1 << 20))
+            client.put(f"large{number}", random.randbytes(1 << 20))
     eventually(lambda: metric(member, "failures_total") > 0, 30, "a failure")
     # Another thread writes the log, so the message can appear later than the metric.
     failures = eventually(

@@ -2,7 +2,7 @@
 there. RestorePropertyTests covers random combinations of faults in the store."""
 
 import json
-import os
+import random
 import re
 import shlex
 import shutil
@@ -49,7 +49,7 @@ def test_backups_on_the_data_disk(disk, closing):  # noqa: F811
     harness.run([*disk.wrapper(), "mount", "--options-mode=ignore", "-o", "remount,size=512m", disk.place], check=True)
     member = closing(harness.Member("infra0", flags=backing_up(f"file://{disk.place}/b", "168")))
     member.data_dir, member.wrapper = f"{disk.place}/data", disk.wrapper()
-    put(member.start().wait_ready(), 5, os.urandom(1 << 20))
+    put(member.start().wait_ready(), 5, random.randbytes(1 << 20))
     await_log(member, "retention does not fit")
     await_log(member, "deleting the oldest backups early")
     await_backups(1, member)

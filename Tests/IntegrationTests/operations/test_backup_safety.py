@@ -3,6 +3,7 @@ failing S3 store. `restore` does not guess, and `diagnose` names each fault."""
 
 import http.server
 import os
+import random
 import re
 import shutil
 import threading
@@ -271,7 +272,7 @@ def test_full_disk(disk, closing):  # noqa: F811
     member.pause()
     disk.fill()
     member.resume()
-    put(member, 1, os.urandom(1 << 20))
+    put(member, 1, random.randbytes(1 << 20))
     eventually(lambda: metric(member, "consecutive_failures") >= 2, 30, "failures")
     kept = set(place.glob("*.db"))
     assert len(kept) >= 2

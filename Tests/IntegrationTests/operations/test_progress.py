@@ -4,6 +4,7 @@ slow, strace delays the system calls on files, and members are paused."""
 import contextlib
 import os
 import pty
+import random
 import re
 import select
 import shutil
@@ -101,7 +102,7 @@ def member(tmp_path_factory):
     made.backup_name = harness.eventually(lambda: next(store.glob("*.db"), None), 30, "a backup").name
     with Client(made.client) as client:
         for number in range(64):
-            client.put(f"key{number:02}", os.urandom(500_000).hex())
+            client.put(f"key{number:02}", random.randbytes(500_000).hex())
     yield made
     made.close()
 

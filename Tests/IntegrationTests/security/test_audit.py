@@ -4,6 +4,7 @@ a value, a password or a token. A client that exceeds a rate limit gets an error
 import functools
 import json
 import os
+import random
 import signal
 import threading
 
@@ -180,7 +181,7 @@ AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
 
 def all_records(member, path):
     """Returns all records of the requests that have ended."""
-    mark = f"/mark-{os.urandom(4).hex()}"
+    mark = f"/mark-{random.randbytes(4).hex()}"
     member.get(mark)
     await_record(path, keys=[{"key": mark}])
     return records(path)

@@ -286,7 +286,7 @@ def test_a_certificate_gives_no_permissions(start, tmp_path, case):
     assert relayed("DELETE", "/v2/members/1", basic("root"))[0] == 404
     if case != "v3 users":
         return
-    for path in {method.gateway for method in METHODS.values()} - {None, "/v3/auth/authenticate"}:
+    for path in sorted({method.gateway for method in METHODS.values()} - {None, "/v3/auth/authenticate"}):
         assert relayed("POST", path, body="{}")[1].startswith(b"CommonName of client"), path
         # This header exempts a request from the check for common names. A watch is left out, because it would not end.
         fields = [("X-Etcd-Console", "1")]

@@ -152,7 +152,7 @@ class Advice:
 
     def keep_only(self, source):
         """Loses the other members, and the writes that this member lacks."""
-        for each in set(self.operator.machines.values()) - {source}:
+        for each in [machine for machine in self.operator.machines.values() if machine is not source]:
             self.operator.stop(each)
             self.kept.pop(each, None)
             each.role = None

@@ -169,7 +169,7 @@ class Operator:
         for machine in self.machines.values():
             machine.restarts = 0
         if step.name in ("bootstrap", "add"):
-            for label in set(step.members) - set(self.machines):
+            for label in sorted(set(step.members) - set(self.machines)):
                 self.machines[label] = Machine(label, self.folder, "https" if "tls" in arguments else self.scheme)
             self.machines = dict(sorted(self.machines.items()))
         # A step that shrinking has left without its members does nothing.
@@ -483,7 +483,7 @@ class Operator:
     def remove_abandoned(self, members):
         """Removes the learners that the step `force` has left in these View.members. With them, no member could
         join, because the operator no longer names them in --initial-cluster. Returns whether it has removed any."""
-        ids = [members[url][0] for url in self.abandoned & members.keys()]
+        ids = [members[url][0] for url in sorted(self.abandoned & members.keys())]
         self.abandoned -= members.keys()
         return bool(ids) and all(self.ctl("member", "remove", f"{each:x}") for each in ids)
 

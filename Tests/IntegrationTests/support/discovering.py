@@ -78,7 +78,7 @@ class NameServer:
     """dnsmasq on an address of its own, and a wrapper that makes a program ask it."""
 
     def __init__(self, directory, records):
-        self.address = f"127.{random.randrange(1, 250)}.{random.randrange(250)}.53"
+        self.address = f"127.{harness.UNSEEDED.randrange(1, 250)}.{harness.UNSEEDED.randrange(250)}.53"
         self.resolv = os.path.join(directory, "resolv.conf")
         with open(self.resolv, "w") as file:
             file.write(f"nameserver {self.address}\noptions timeout:2 attempts:2\n")

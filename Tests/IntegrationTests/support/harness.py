@@ -48,6 +48,8 @@ OURS = os.path.abspath(os.environ.get("ETCD_SWIFT_BINARY") or _built_last())
 IS_PORTABLE = os.path.exists(f"{OURS}.notices")
 # Selects the faults and inputs of the tests that draw them. scripts/soak.sh tries others.
 SEED = int(os.environ.get("ETCD_SWIFT_SEED", 1))
+# Only for ports and addresses, which must differ between runs on one machine.
+UNSEEDED = random.SystemRandom()
 # No test may find the credentials, the roles or the endpoints of the machine that runs it.
 for variable in [name for name in os.environ if name.startswith("AWS_")]:
     del os.environ[variable]
@@ -106,7 +108,7 @@ TESTING_REFERENCE = is_go(OURS)
 @functools.cache
 def _own_ports():
     """Returns an endless iterator over a block of ports, and the socket on its first port that reserves it."""
-    for first in random.sample(PORTS[::BLOCK_PORTS], len(PORTS) // BLOCK_PORTS):
+    for first in UNSEEDED.sample(PORTS[::BLOCK_PORTS], len(PORTS) // BLOCK_PORTS):
         holder = socket.socket()
         try:
             holder.bind(("127.0.0.1", first))

@@ -1,6 +1,5 @@
 """Members with host names in their peer URLs, and a name server for them. Needs root."""
 
-import random
 import socket
 import struct
 import threading
@@ -12,7 +11,7 @@ class Zone:
     """A name server for the names in `addresses`, and one that drops all queries."""
 
     def __init__(self, directory):
-        self.network = f"127.{random.randrange(1, 250)}.{random.randrange(250)}"
+        self.network = f"127.{harness.UNSEEDED.randrange(1, 250)}.{harness.UNSEEDED.randrange(250)}"
         self.addresses, self.queries = {}, []
         self.resolv = directory / "resolv.conf"
         self.server, self.silent = (socket.socket(type=socket.SOCK_DGRAM) for _ in range(2))

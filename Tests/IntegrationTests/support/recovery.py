@@ -4,7 +4,7 @@ Log messages and health endpoints are only claims. A member has recovered if it 
 the expected members, and has all acknowledged writes."""
 
 import contextlib
-import secrets
+import random
 import time
 
 import diagnosis
@@ -64,7 +64,7 @@ class _Connection(Client):
 
 
 def _new_lease_id():
-    return secrets.randbits(62) + 1
+    return random.getrandbits(62) + 1
 
 
 def check_service(url, tls=None, metadata=(), seconds=CALL_SECONDS, lease=None, options=()):
@@ -74,7 +74,7 @@ def check_service(url, tls=None, metadata=(), seconds=CALL_SECONDS, lease=None, 
     The attempt raises the revision by two, because it deletes its key. If the member cannot revoke the lease,
     the lease and the key end after PROBE_TTL seconds, or with the next attempt that has the same ID `lease`."""
     lease = lease or _new_lease_id()
-    key, value = f"{PROBE_PREFIX}{lease:x}", secrets.token_hex(8).encode()
+    key, value = f"{PROBE_PREFIX}{lease:x}", random.randbytes(8).hex().encode()
     with _Connection(url, tls, metadata, seconds, options) as client:
         try:
             client.ask("lease grant", "LeaseGrant", "lease already exists", ID=lease, TTL=PROBE_TTL)

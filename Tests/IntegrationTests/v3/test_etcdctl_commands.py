@@ -352,8 +352,8 @@ def test_v2_backup(program, tmp_path):
 def test_names(program, pair):
     """The client is also a subcommand, and keys and values may have any bytes."""
     place = ["--endpoints", pair.ours.client]
-    for words in ([program], [harness.OURS, "ctl"], [harness.OURS, "etcdctl"]):
-        value = os.urandom(64).replace(b"\0", b"x") + b"\xff\xc3"
+    for number, words in enumerate(([program], [harness.OURS, "ctl"], [harness.OURS, "etcdctl"])):
+        value = b"%d" % number + bytes(range(1, 256)) + b"\xff\xc3"
         subprocess.run([*words, "put", *place, b"\xfe", value], check=True, capture_output=True)
         found = subprocess.run([*words, "get", *place, b"\xfe"], check=True, capture_output=True)
         assert found.stdout == b"\xfe\n" + value + b"\n"

@@ -5,6 +5,7 @@ import contextlib
 import os
 import pathlib
 import pty
+import random
 import select
 import signal
 import socket
@@ -58,14 +59,14 @@ def is_running(pid):
 # -------------------------------------------------------------------------------- commands
 
 def lock(ctl, member, *command):
-    return [*ctl, "--endpoints", member.client, "lock", os.urandom(8).hex(), "--", *command]
+    return [*ctl, "--endpoints", member.client, "lock", random.randbytes(8).hex(), "--", *command]
 
 
 @both
 @pytest.mark.parametrize("kind", ["lock", "watch"])
 def test_inheritance(ctl, member, kind):
     """A command gets the descriptors that etcdctl has inherited, but no input and none that etcdctl has opened."""
-    key = os.urandom(8).hex()
+    key = random.randbytes(8).hex()
     run([*CTL, "--endpoints", member.client, "put", key, "1"], check=True)
     command = ["sh", "-c", "cat; echo @$(ls /proc/self/fd) $(grep SigIgn /proc/self/status) "
                "$(grep SigBlk /proc/self/status)"]
@@ -197,7 +198,7 @@ def test_command_may_start_a_session(ctl, member):
 @pytest.mark.parametrize("send", [os.kill, os.killpg], ids=["process", "group"])
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=lambda each: each.name)
 def test_interruption_ends_the_command_under_the_lock(member, send, number):
-    name = os.urandom(8).hex()
+    name = random.randbytes(8).hex()
     ctl = [*CTL, "--endpoints", member.client]
     keys = [*ctl, "get", "--prefix", "--keys-only", name]
     script = "trap '\"$@\"; exit 0' TERM; echo started; while :; do sleep 0.01; done"
@@ -225,7 +226,7 @@ def test_killed_holder(member):
 @pytest.mark.parametrize("fault", ["stopped etcdctl", "killed supervisor"])
 @pytest.mark.parametrize("wrapper", [[], ["setsid"]], ids=["plain", "setsid"])
 def test_command_ends_if_etcdctl_or_its_supervisor_fails(member, fault, wrapper):
-    words = [*CTL, "--endpoints", member.client, "lock", "--ttl=6", os.urandom(8).hex(), "--",
+    words = [*CTL, "--endpoints", member.client, "lock", "--ttl=6", random.randbytes(8).hex(), "--",
              *wrapper, "sh", "-c", "trap '' TERM; sleep 600 & echo $! $PPID; wait"]
     with started(words, start_new_session=True) as process:
         worker, supervisor = map(int, process.stdout.readline().split())

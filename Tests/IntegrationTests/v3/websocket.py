@@ -2,7 +2,7 @@
 the responses frame by frame."""
 
 import base64
-import os
+import random
 import socket
 import ssl
 import struct
@@ -66,7 +66,7 @@ class WebSocket:
         else:
             head += bytes([mask | 127]) + struct.pack(">Q", count)
         if masked:
-            key = os.urandom(4)
+            key = random.randbytes(4)
             head += key
             payload = bytes(byte ^ key[place % 4] for place, byte in enumerate(payload))
         self.socket.sendall(head + payload)

@@ -2,6 +2,7 @@
 
 import EtcdConfig
 import Logging
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -153,7 +154,7 @@ struct ServiceTests {
         #expect(
             ServiceRecords.parse(message([response([0, 2, 0, 1, 9, 76, 0xC0, 51])])).isEmpty)
         #expect(ServiceRecords.parse(message([response([0, 2])])).isEmpty)
-        var random = SystemRandomNumberGenerator()
+        var random = RandomSource(seed: 1)
         for _ in 0..<2_000 {
             var bent = good
             for _ in 0..<3 {

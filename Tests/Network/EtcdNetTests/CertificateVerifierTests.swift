@@ -3,6 +3,7 @@
 
 import Crypto
 import Foundation
+import RuntimeCore
 import SwiftASN1
 import TestSupport
 import Testing
@@ -179,8 +180,8 @@ struct CertificateVerifierTests {
 
     @Test("does not crash on corrupted certificates")
     func corruption() throws {
-        var random = SystemRandomNumberGenerator()
-        for entry in recorded.cases.values {
+        var random = RandomSource(seed: 1)
+        for (_, entry) in recorded.cases.sorted(by: { $0.key < $1.key }) {
             let chain = try entry.chain.map { Array(try #require(Data(base64Encoded: $0))) }
             for _ in 0..<20 {
                 let corrupted = chain.compactMap { whole in

@@ -2,6 +2,7 @@
 
 import Foundation
 import NIOSSL
+import RuntimeCore
 import SwiftASN1
 import TestSupport
 import Testing
@@ -124,7 +125,7 @@ struct RevocationListTests {
         for count in whole.indices {
             #expect(throws: TLSError.self) { try RevocationList(Array(whole[..<count])) }
         }
-        var random = SystemRandomNumberGenerator()
+        var random = RandomSource(seed: 1)
         for _ in 0..<2_000 {
             var bytes = whole
             for _ in 0..<3 {
