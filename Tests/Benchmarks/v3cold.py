@@ -12,38 +12,16 @@ import sys
 import time
 
 import v3load
+from cgroup import MEMORY_MIB, MemoryGroup
 from v3load import METHODS, Client, Generator, call, harness, key
 from v3_client import grpc
 
 GIGABYTES = float(os.environ.get("BENCH_GIGABYTES", "4"))
-MEMORY_MIB = int(os.environ.get("BENCH_MEMORY_MIB", "512"))
 SMALL_BYTES, MEAN_BYTES, LARGE_BYTES = 10_000, 15_000, 20_000
 # A record takes about a tenth more than its value in the file.
 KEYS = int(GIGABYTES * 1e9 / 2 / (1.1 * MEAN_BYTES))
 PAGE_KEYS, WRITES_PER_SECOND = 500, 50
 FLAGS = ["--quota-backend-bytes", str(int(2 * GIGABYTES * 1e9))]
-
-
-@contextlib.contextmanager
-def memory_limit():
-    """Yields a command prefix that runs a program in a control group whose limit includes the page cache."""
-    if not MEMORY_MIB:
-        yield []
-        return
-    parent, limit = "/sys/fs/cgroup", "memory.max"
-    for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines():
-        _, controllers, own = line.split(":", 2)
-        if controllers == "memory":
-            parent, limit = f"/sys/fs/cgroup/memory{own}", "memory.limit_in_bytes"
-    group = pathlib.Path(parent, f"etcd-swift-bench-{os.getpid()}")
-    with contextlib.ExitStack() as stack:
-        try:
-            group.mkdir()
-            stack.callback(group.rmdir)
-            (group / limit).write_text(str(MEMORY_MIB << 20))
-        except OSError as error:
-            sys.exit(f"cannot limit the memory: {error}. Run as root, or set BENCH_MEMORY_MIB=0.")
-        yield ["sh", "-c", 'echo $$ >"$0" && exec "$@"', f"{group}/cgroup.procs"]
 
 
 def revision(member):
@@ -144,11 +122,11 @@ def step(name, member, action, has_writer=True):
 
 def measure(binary):
     """Returns whether all steps have succeeded. A member that was killed is started again."""
-    with memory_limit() as wrapper, v3load.single(binary, FLAGS) as member:
+    with MemoryGroup("cold") as group, v3load.single(binary, FLAGS) as member:
         if not step("fill without a limit", member, fill, has_writer=False):
             return False
         member.kill()
-        member.wrapper = wrapper
+        member.wrapper = group.wrapper
         results = []
         for name, action in STEPS.items():
             if not member.alive():

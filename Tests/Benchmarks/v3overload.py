@@ -1,0 +1,184 @@
+"""Checks that no load of clients kills a member with limited memory, ours beside etcd. overload_rows.py has
+the loads. The arguments are names or patterns of rows. Started by scripts/bench.sh overload."""
+
+import asyncio
+import collections
+import contextlib
+import dataclasses
+import fnmatch
+import math
+import os
+import resource
+import signal
+import sys
+import time
+
+import v3load
+from cgroup import MEMORY_MIB
+from overload_bystander import bystander
+from overload_rows import ROWS
+from overload_scene import Scene
+from overload_wire import Failure, Throttle
+from v3load import harness, v3_reference
+
+# Multiplies the number of clients.
+SCALE = float(os.environ.get("BENCH_SCALE", "1"))
+DEADLINE_SECONDS = float(os.environ.get("BENCH_DEADLINE", "60"))
+TICK_SECONDS = 0.2
+# How long a load continues after a server has ended, because more may follow.
+AFTERMATH_SECONDS = 1
+LINE = "{:<28} {:<8} {:>6} {:>5} {:>7} {:>5} {:>6} {:>7} {:>6} {:>5} {:>8} {:>6} {:>7}"
+HEADING = LINE.format("row", "program", "killed", "MiB", "sockets", "done", "failed", "retries", "missed",
+                      "lease", "worst ms", "db MiB", "seconds")
+
+
+@dataclasses.dataclass
+class Result:
+    """The figures of one program in one row."""
+
+    clients: list
+    killed: int = 0
+    mebibytes: float = 0
+    socket_bytes: int = 0
+    database_bytes: int = 0
+    kept_lease: bool = False
+    worst_seconds: float = 0
+    seconds: float = 0
+    notes: list = dataclasses.field(default_factory=list)
+
+    @property
+    def completed(self):
+        return sum(not client.problem for client in self.clients)
+
+    @property
+    def missed(self):
+        return sum(client.missed for client in self.clients)
+
+    def show(self, name, program):
+        print(LINE.format(
+            name, program, self.killed, round(self.mebibytes), self.socket_bytes >> 20, self.completed,
+            len(self.clients) - self.completed, sum(client.retries for client in self.clients), self.missed,
+            "lost" if not self.kept_lease else "–" if self.killed else "kept", round(self.worst_seconds * 1000),
+            self.database_bytes >> 20, f"{self.seconds:.1f}"))
+        problems = collections.Counter(client.problem for client in self.clients if client.problem)
+        for problem, count in [] if self.killed else problems.most_common(3):
+            print(f"    {count} clients: {problem}")
+        for note in self.notes:
+            print(f"    {note}")
+
+    def violations(self, etcd):
+        """Returns the conditions that have failed. Without a result of `etcd`, all clients must complete."""
+        required = etcd.completed if etcd else len(self.clients)
+        conditions = {"a server was killed": self.killed, "events were missed": self.missed,
+                      "the lease was lost": not self.kept_lease,
+                      f"{self.completed} clients completed instead of {required}": self.completed < required}
+        return [text for text, has_failed in conditions.items() if has_failed]
+
+
+async def keep_pace(throttle, pace, writer):
+    """Slows the clients down until `pace.seconds` after the task `writer` has ended."""
+    if pace.pauses_for_writer:
+        await writer
+    end = math.inf
+    while time.monotonic() < end:
+        if pace.rate:
+            throttle.grant(math.ceil(pace.rate * TICK_SECONDS))
+        if writer.done():
+            end = min(end, time.monotonic() + pace.seconds)
+        await asyncio.sleep(TICK_SECONDS)
+    throttle.release()
+
+
+async def write(row, scene, clients):
+    if row.writer:
+        while not all(client.is_ready for client in clients):
+            await asyncio.sleep(TICK_SECONDS)
+        await row.writer(scene)
+
+
+async def load(row, scene, result):
+    """Returns when all clients have ended, or when a write has failed."""
+    throttle = Throttle(row.pace.head_start)
+    try:
+        if row.fill:
+            await row.fill(scene)
+        async with asyncio.TaskGroup() as tasks:
+            for client in result.clients:
+                tasks.create_task(client.run(scene.targets[client.number % len(scene.targets)], throttle))
+            await keep_pace(throttle, row.pace, tasks.create_task(write(row, scene, result.clients)))
+    except* (Failure, OSError) as errors:
+        result.notes.append(f"the writer has failed: {errors.exceptions[0]}")
+        # The connections of a killed process close before it ends.
+        await asyncio.sleep(AFTERMATH_SECONDS)
+
+
+async def supervise(row, scene, result):
+    """Runs the load until it ends, a server ends, or the deadline passes."""
+    begin = time.monotonic()
+    deadline = begin + DEADLINE_SECONDS
+    task = asyncio.create_task(load(row, scene, result))
+    while not task.done() and time.monotonic() < deadline:
+        await asyncio.wait([task], timeout=TICK_SECONDS)
+        result.socket_bytes = max(result.socket_bytes, *(group.socket_bytes() for group in scene.groups))
+        if scene.ended():
+            deadline = min(deadline, time.monotonic() + AFTERMATH_SECONDS)
+    result.seconds = time.monotonic() - begin
+    task.cancel()
+    with contextlib.suppress(asyncio.CancelledError):
+        await task
+    # Ends a call of the writer, for whose thread asyncio would wait.
+    scene.client.close()
+
+
+def measure(row, binary):
+    with contextlib.ExitStack() as stack:
+        scene = Scene(stack, binary, row)
+        result = Result([row.client(scene, number) for number in range(math.ceil(row.clients * SCALE))])
+        peaks = [stack.enter_context(v3load.peak_memory(server)) for server in scene.servers]
+        with bystander(scene.targets[0], result):
+            asyncio.run(supervise(row, scene, result))
+        result.mebibytes = max(peak.mebibytes for peak in peaks)
+        result.database_bytes = scene.database_bytes()
+        for server in scene.ended():
+            result.killed += 1
+            if server.process.returncode != -signal.SIGKILL:
+                result.notes.append(f"{server.name} has ended with {server.process.returncode}:\n{server.log_tail()}")
+            elif row.target == "proxy":
+                result.notes.append(f"{server.name} was killed")
+        return result
+
+
+def compare(name, row):
+    """Measures and prints a row. Returns the conditions that our program has violated."""
+    results = {}
+    for program in v3load.CHOSEN:
+        label, binary = program, v3load.PROGRAMS[program]
+        if row.needs_v2 and not harness.has_v2(binary):
+            if not v3_reference.HAVE34:
+                print(LINE.format(name, label, *"–" * LINE.count("{")))
+                continue
+            label, binary = "etcd 3.4", v3_reference.ETCD34
+        results[program] = measure(row, binary)
+        results[program].show(name, label)
+    return results["ours"].violations(results.get("etcd")) if "ours" in results else []
+
+
+def main(patterns):
+    chosen = {}
+    for pattern in patterns or ["*"]:
+        if not (names := fnmatch.filter(ROWS, pattern)):
+            return f"no row matches '{pattern}'; the rows are: {' '.join(ROWS)}"
+        chosen |= {name: ROWS[name] for name in names}
+    _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    # SIGTERM must also delete the control groups and the data.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    sys.stdout.reconfigure(line_buffering=True)
+    print(f"etcd {v3load.etcd_version()}; memory limit: {f'{MEMORY_MIB} MiB' if MEMORY_MIB else 'none'}\n{HEADING}")
+    failures = [f"FAILED {name}: {'; '.join(violations)}"
+                for name, row in chosen.items() if (violations := compare(name, row))]
+    return "\n".join(failures) or 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
