@@ -45,10 +45,7 @@ package final class Database {
     var free: FreePages
     /// The pages in which bbolt has stored its free list, if any. The first commit frees them.
     private(set) var storedList: PageRun?
-    /// Freed pages that cannot be reused yet, because readers of older states may still need them.
-    /// The oldest are first.
-    private var pending: [(transaction: UInt64, runs: [PageRun])] = []
-    private var pendingCount = 0
+    private var pending = PendingPages()
     /// Whether an fsync has failed. The content of the disk is then unknown, and all commits fail.
     private(set) var isAbandoned = false
     private(set) var isWriting = false
@@ -240,7 +237,8 @@ package final class Database {
     package func beginWrite() -> WriteTransaction {
         precondition(!isClosed && !isWriting && !isReadOnly && unfinished == nil)
         isWriting = true
-        releasePending()
+        pending.release(readers: readTransactions.live.ids, to: &free)
+        readTransactions.live.keep(pending.countsByReader.mapValues { $0 * current.meta.pageSize })
         free.rewind()
         return WriteTransaction(self)
     }
@@ -282,7 +280,7 @@ package final class Database {
 
     /// The part of `highWaterBytes` that is free, or will be free when old read transactions are
     /// released.
-    package var freeBytes: Int { (free.count + pendingCount) * current.meta.pageSize }
+    package var freeBytes: Int { (free.count + pending.count) * current.meta.pageSize }
 
     /// Whether the next commit will truncate the file, provided that it does not need the space at
     /// the end itself.
@@ -296,11 +294,9 @@ package final class Database {
 
     /// Whether a commit without changes makes the file or its content smaller.
     package var canShrink: Bool {
-        let oldest = readTransactions.live.oldest ?? current.transactionID
-        let end = current.meta.highWater
-        return isTruncatable
-            || pending.contains { freed in
-                freed.transaction <= oldest && freed.runs.contains { $0.end == end }
+        isTruncatable
+            || pending.releasable(readers: readTransactions.live.ids).contains {
+                $0.end == current.meta.highWater
             }
     }
 
@@ -318,7 +314,7 @@ package final class Database {
             }
         }
         var waiting = PageSet(highWater: current.meta.highWater)
-        let otherwise = pending.flatMap(\.runs) + (storedList.map { [$0] } ?? [])
+        let otherwise = pending.runs + (storedList.map { [$0] } ?? [])
         for run in otherwise where !waiting.insert(run) {
             problems.append("page \(run.first): freed twice")
         }
@@ -332,18 +328,6 @@ package final class Database {
     }
 
     // MARK: For the transaction
-
-    /// Makes freed pages reusable once no reader can need them. If transaction t has freed a page,
-    /// only readers of a state older than t can see that page.
-    private func releasePending() {
-        let oldest = readTransactions.live.oldest ?? current.transactionID
-        let released = pending.prefix { $0.transaction <= oldest }
-        for run in released.flatMap(\.runs) {
-            free.insert(run)
-            pendingCount -= run.count
-        }
-        pending.removeFirst(released.count)
-    }
 
     /// Extends the file and its mapping to `highWater` pages.
     func makeRoom(for highWater: UInt64) throws(BoltError) {
@@ -416,12 +400,12 @@ package final class Database {
 
     /// Makes a committed state visible to readers. Its meta page is durable, or will be when
     /// `unfinished` has run. The pages in `freed` may be reused only by later transactions.
-    func publish(_ meta: Meta, freed: [PageRun], unfinished: PendingSync? = nil) {
+    func publish(_ meta: Meta, written: [PageRun], freed: [PageRun], unfinished: PendingSync? = nil)
+    {
         self.unfinished = unfinished
         let transaction = ReadTransaction(
             meta: meta, path: path, mapping: mapping, live: readTransactions.live)
-        if !freed.isEmpty { pending.append((meta.transactionID, freed)) }
-        pendingCount += freed.reduce(0) { $0 + $1.count }
+        pending.committed(meta.transactionID, written: written, freed: freed)
         current = transaction
         storedList = nil
         readTransactions.publish(transaction)

@@ -42,7 +42,7 @@ enum Format {
 }
 
 /// A range of adjacent pages.
-struct PageRun: Sendable, Equatable {
+struct PageRun: Sendable, Hashable {
     var first: UInt64
     var count: Int
 

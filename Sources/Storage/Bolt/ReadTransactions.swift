@@ -6,11 +6,12 @@ import RuntimeCore
 ///
 /// The writer, `ReadTransactions` and every read transaction share this object. It is separate from
 /// `ReadTransactions`, which retains the latest read transaction, to prevent a reference cycle.
-final class OpenReadTransactions: Sendable {
+package final class OpenReadTransactions: Sendable {
     private struct State {
         /// One element for each `ReadTransaction` object, by ascending ID. It always includes the
         /// latest state.
         var transactions: [(id: UInt64, highWater: UInt64)] = []
+        var keptBytes: [UInt64: Int] = [:]
         var corruption: BoltError?
         var storedMetas: [Meta?] = [nil, nil]
     }
@@ -29,10 +30,20 @@ final class OpenReadTransactions: Sendable {
         }
     }
 
-    var count: Int { state.withLock { $0.transactions.count } }
-    /// The ID of the oldest state in use. Pages that later transactions have freed may still be
-    /// read.
-    var oldest: UInt64? { state.withLock { $0.transactions.first?.id } }
+    package var count: Int { state.withLock { $0.transactions.count } }
+    /// The IDs of the states in use, in ascending order.
+    var ids: [UInt64] { state.withLock { $0.transactions.map(\.id) } }
+
+    /// Records the size of the freed pages that are kept for each state.
+    func keep(_ bytes: [UInt64: Int]) { state.withLock { $0.keptBytes = bytes } }
+
+    /// The size of the freed pages that are known to be kept for readers.
+    package var keptBytes: Int {
+        state.withLock { state in
+            state.transactions.reduce(0) { $0 + state.keptBytes[$1.id, default: 0] }
+        }
+    }
+
     /// Readers may access the file up to this page.
     var highWater: UInt64 { state.withLock { $0.transactions.map(\.highWater).max() ?? 0 } }
 
@@ -54,7 +65,7 @@ final class OpenReadTransactions: Sendable {
 
 /// The source of read transactions for the latest committed state. Can be used on any thread.
 package final class ReadTransactions: Sendable {
-    let live: OpenReadTransactions
+    package let live: OpenReadTransactions
     private let newest: Locked<ReadTransaction>
 
     init(newest: ReadTransaction, live: OpenReadTransactions) {

@@ -130,7 +130,7 @@ package final class WriteTransaction {
         try database.complete(sync)
         finished(.writing)
         phase = .ended
-        database.publish(meta, freed: freed)
+        database.publish(meta, written: pages.map(\.run), freed: freed)
         discard()
     }
 
@@ -146,7 +146,7 @@ package final class WriteTransaction {
         guard let sync = try write(finished) else { return nil }
         finished(.writing)
         phase = .ended
-        database.publish(meta, freed: freed, unfinished: sync)
+        database.publish(meta, written: pages.map(\.run), freed: freed, unfinished: sync)
         discard()
         return sync
     }

@@ -15,6 +15,10 @@ package final class BackendViews: Sendable {
         var registry: ReadTransactions
         var sizeBytes: Int
         var inUseBytes: Int
+        /// The largest `inUseBytes` of all earlier states.
+        var peakBytes = 0
+        /// The replaced files that readers may still have open, and their last `inUseBytes`.
+        var replaced: [(readers: OpenReadTransactions, bytes: Int)] = []
     }
 
     /// The number of bytes that one step of `preload` reads. It is small because an fsync of the
@@ -73,6 +77,17 @@ package final class BackendViews: Sendable {
     /// The number of older states in use by readers, snapshots or a defragmentation.
     package var openViews: Int { state.read { $0.registry }.openCount }
 
+    /// Returns whether readers of old states keep more disk space than both `bytesMin` and twice
+    /// the content of the database. One or two readers never do.
+    package func keepsTooManyPages(bytesMin: Int = 1 << 30) -> Bool {
+        state.read { state in
+            let kept = state.replaced.reduce(state.registry.live.keptBytes) { sum, file in
+                sum + (file.readers.count > 0 ? file.bytes + file.readers.keptBytes : 0)
+            }
+            return kept > max(bytesMin, 2 * state.peakBytes)
+        }
+    }
+
     /// The error for the first corrupted page that a reader has met; `nil` if there was none. That
     /// reader got no data, and all later commits fail.
     package var corruption: BackendError? {
@@ -87,6 +102,11 @@ package final class BackendViews: Sendable {
         let old = state.write { state in
             let old = state
             state = next
+            state.peakBytes = max(old.peakBytes, old.inUseBytes)
+            state.replaced = old.replaced.filter { $0.readers.count > 0 }
+            if old.registry !== next.registry {
+                state.replaced.append((old.registry.live, old.inUseBytes))
+            }
             return old
         }
         withExtendedLifetime(old) {}

@@ -42,6 +42,37 @@ import Testing
         #expect(database.check() == [])
     }
 
+    @Test("a reader keeps only the pages of its own state, however much is written")
+    func longReader() throws {
+        let database = try Database.open(path: SnapshotTests.path, in: SimulatedDisk())
+        try SnapshotTests.put(database, "a", "old")
+        let pinned = database.readTransactions.pin()
+        for number in 0..<200 { try SnapshotTests.put(database, "a", Bytes("\(number)")) }
+        #expect(database.highWaterBytes <= 8 * 4_096)
+        #expect(pinned.bucket("key")?.get("a") == "old")
+    }
+
+    @Test("readers that come and go in any order keep their states", arguments: 1...3)
+    func overlappingReaders(seed: Int) throws {
+        let database = try Database.open(path: SnapshotTests.path, in: SimulatedDisk())
+        var changes = Changes(seed: UInt64(seed))
+        var random = RandomSource(seed: UInt64(seed))
+        var model: Model = [:]
+        var states: [(reader: ReadTransaction, model: Model)] = []
+        for _ in 0..<80 {
+            if random.oneIn(3) { states.append((database.readTransactions.pin(), model)) }
+            if !states.isEmpty, random.oneIn(4) {
+                let (reader, expected) = states.remove(at: random.below(states.count))
+                #expect(contents(of: reader) == expected)
+            }
+            let transaction = database.beginWrite()
+            _ = changes.apply(10, to: transaction, &model)
+            try transaction.commit()
+        }
+        for (reader, expected) in states { #expect(contents(of: reader) == expected) }
+        #expect(database.check() == [])
+    }
+
     @Test("an image of any state is a database with that state")
     func images() throws {
         let database = try Database.open(path: SnapshotTests.path, in: SimulatedDisk())

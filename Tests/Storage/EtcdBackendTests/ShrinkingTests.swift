@@ -105,6 +105,33 @@ struct ShrinkingTests {
         #expect(backend.views.view().content == content)
     }
 
+    @Test("only several readers of different states keep too many pages", arguments: [false, true])
+    func keptPages(defragments: Bool) throws {
+        let backend = try Backend.open(
+            path: "/db", in: disk, buckets: TestBuckets.all, settings: Backend.Settings())
+        func rewrite() throws {
+            for round: UInt8 in 0..<3 {
+                let value = Bytes([UInt8](repeating: round, count: 100_000))
+                backend.put(TestBuckets.key, key: revisionKey(1), value: value)
+                try backend.commit()
+            }
+        }
+        try rewrite()
+        var views: [ReadView] = []
+        for count in 1...3 {
+            views.append(backend.views.view())
+            if defragments {
+                let job = try backend.beginDefragment()
+                job.run()
+                try backend.finishDefragment(job)
+            }
+            try rewrite()
+            #expect(backend.views.keepsTooManyPages(bytesMin: 0) == (count == 3))
+        }
+        views.removeFirst()
+        #expect(!backend.views.keepsTooManyPages(bytesMin: 0))
+    }
+
     @Test("shrinking pauses while a view of an old state is open")
     func openView() throws {
         let backend = try sparse()
