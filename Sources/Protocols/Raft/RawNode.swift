@@ -170,6 +170,12 @@ package struct RawNode: ~Copyable {
         core.log.compact(toBytes: bytesMax, upTo: core.activeMatch)
     }
 
+    /// Drops the oldest applied entries from memory until the rest has at most `bytesMax` bytes,
+    /// even if followers need them.
+    package mutating func compactLog(toBytes bytesMax: Int) {
+        core.log.compact(toBytes: bytesMax, upTo: core.log.applied)
+    }
+
     /// Reports that a snapshot is durable. The term at its index stays known after compaction.
     package mutating func snapshotTaken(_ metadata: SnapshotMetadata) {
         core.log.snapshotTaken(

@@ -41,6 +41,8 @@ package struct ReplicaConfiguration: Sendable {
     /// Whether leadership also moves in cases in which etcd would keep its leader, such as a slow
     /// disk.
     package var changesLeaderProactively = true
+    /// The memory that this process may use, which bounds the Raft log in memory.
+    package var memoryBytes = Int.max
     /// Receives the applied entries; `nil` without an archive.
     package var archive: ArchiveBuffer?
 
@@ -147,6 +149,7 @@ package final class Replica: Sendable {
         var raft = RaftConfiguration(
             id: members.localID, electionTicks: electionTicks, heartbeatTicks: 1)
         raft.preVote = configuration.preVote
+        raft.maxUncommittedBytes = min(raft.maxUncommittedBytes, configuration.memoryBytes / 4)
         var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
             snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)
@@ -164,7 +167,8 @@ package final class Replica: Sendable {
                     member: members.localID, now: now.wall),
                 catchUpEntries: configuration.snapshotCatchUpEntries,
                 leaderPriority: configuration.leaderPriority,
-                changesLeaderProactively: configuration.changesLeaderProactively),
+                changesLeaderProactively: configuration.changesLeaderProactively,
+                memoryBytes: configuration.memoryBytes),
             sensors: sensors,
             node: node, confState: start.snapshot.confState, status: status,
             metrics: metrics, logger: logger, now: now.monotonic)

@@ -220,6 +220,9 @@ struct RawNodeTests {
         #expect(firstIndex(afterTicks: 0) == 2)
         // The first quorum check alone does not make a follower inactive.
         #expect(firstIndex(afterTicks: 10) == 2)
+        // The limit of the memory applies even to what an active follower lacks.
+        bench.member.node.compactLog(toBytes: 100)
+        #expect(bench.status.firstIndex == 3)
         #expect(firstIndex(afterTicks: 20) == 4)
     }
 

@@ -192,6 +192,7 @@ extension ReplicaConfiguration {
             maxTxnOperations: config.maxTxnOperations, compaction: AutoCompactor.Mode(config),
             snapshotDirectory: DataDirectory(config).snapshots, serverVersion: release)
         servesV2 = config.enableV2
+        memoryBytes = AvailableMemory.bytes()
         leaderPriority = config.leaderPriority
         changesLeaderProactively = config.changesLeaderProactively
     }

@@ -2,6 +2,7 @@
 
 package import EtcdMembership
 package import Raft
+import RuntimeCore
 
 extension ConsensusRole {
     /// Functions through which the consensus role observes the rest of its member. They are called
@@ -36,13 +37,19 @@ extension ConsensusRole {
         /// The value of `--proactive-leader-changes`. If false, the leader changes only in the
         /// cases in which it would change with etcd.
         package var changesLeaderProactively: Bool
+        /// `Limits.backlogBytesMax` and `Limits.catchUpBytesMax`, or less with little memory.
+        let backlogBytesMax: Int
+        let catchUpBytesMax: Int
+        /// The most bytes of applied entries that stay in memory, whichever follower needs them.
+        let appliedBytesMax: Int
 
         var electionMilliseconds: UInt64 { tickMilliseconds * UInt64(electionTicks) }
 
         package init(
             localID: MemberID, tickMilliseconds: UInt64, electionTicks: Int,
             advancesFirstElection: Bool, preVote: Bool, firstReadContext: UInt64,
-            catchUpEntries: UInt64, leaderPriority: Int8 = 0, changesLeaderProactively: Bool = true
+            catchUpEntries: UInt64, leaderPriority: Int8 = 0, changesLeaderProactively: Bool = true,
+            memoryBytes: Int = .max
         ) {
             self.localID = localID
             self.tickMilliseconds = tickMilliseconds
@@ -53,6 +60,9 @@ extension ConsensusRole {
             self.catchUpEntries = catchUpEntries
             self.leaderPriority = leaderPriority
             self.changesLeaderProactively = changesLeaderProactively
+            backlogBytesMax = min(Limits.backlogBytesMax, memoryBytes / 8)
+            catchUpBytesMax = min(Limits.catchUpBytesMax, memoryBytes / 16)
+            appliedBytesMax = memoryBytes / 4
         }
     }
 }

@@ -110,7 +110,7 @@ package struct ConsensusRole: Role, ~Copyable {
     private var isBacklogFull: Bool {
         writes.outstanding.count >= Limits.backlogWritesMax
             || node.commit - node.appliedIndex >= Limits.backlogEntriesMax
-            || node.unappliedBytes >= Limits.backlogBytesMax
+            || node.unappliedBytes >= settings.backlogBytesMax
     }
 
     private var takesProposals: Bool { node.takesProposals && !(node.isLeader && isBacklogFull) }
@@ -284,14 +284,15 @@ package struct ConsensusRole: Role, ~Copyable {
     ///
     /// This need not wait for a snapshot on disk: a restart reads the WAL, and followers that are
     /// further behind receive a new snapshot. But while a follower receives a snapshot, the entries
-    /// after that snapshot must stay in memory until the follower has them.
+    /// after that snapshot stay until the follower has them, as long as they fit into the memory.
     private mutating func compactLog(_ now: Instant) {
+        node.compactLog(toBytes: settings.appliedBytesMax)
         let lagMax = settings.catchUpEntries / 2
         if transfers.needLog(node.status, lagMax: lagMax, now: now) { return }
         let isAlone = isSingleVoter && learners.isEmpty
         node.compactLog(
             keeping: settings.catchUpEntries,
-            bytesMax: isAlone ? Limits.loneCatchUpBytesMax : Limits.catchUpBytesMax)
+            bytesMax: isAlone ? Limits.loneCatchUpBytesMax : settings.catchUpBytesMax)
     }
 
     private mutating func proposeBatch(_ outputs: inout [ConsensusOutput]) {
@@ -313,7 +314,7 @@ package struct ConsensusRole: Role, ~Copyable {
             outputs.append(.failed([proposal.id], .notLeader))
         } else if proposal.changesMembership {
             if !changes.add(proposal) { outputs.append(.failed([proposal.id], .tooManyRequests)) }
-        } else if held.count >= Limits.proposalQueueMax || heldBytes >= Limits.backlogBytesMax {
+        } else if held.count >= Limits.proposalQueueMax || heldBytes >= settings.backlogBytesMax {
             outputs.append(.failed([proposal.id], .tooManyRequests))
         } else {
             held.append(proposal)
