@@ -72,7 +72,7 @@ folder(
 folder(
     "Sources/Foundation",
     [
-        module("RuntimeCore", ["CChecksum", "CZlib"]),
+        module("RuntimeCore", ["CChecksum", "CZlib", heap]),
         module(
             "RuntimePosix",
             [

@@ -64,6 +64,10 @@ package final class GRPCProxy: Sendable {
         var cluster = cluster
         // As in etcd's proxy, a call waits for a member as long as its client does.
         cluster.outageTimeout = nil
+        let budget = cluster.connection.budget
+        // The proxy holds each response as a whole.
+        cluster.connection.messageBytesMax = min(
+            cluster.connection.messageBytesMax, budget?.limit ?? .max)
         connections = MemberConnections(cluster, tls: tls, loops: loops.all)
         let clients = connections.clients
         let client = clients[clients.count - 1]
@@ -80,7 +84,8 @@ package final class GRPCProxy: Sendable {
                 client, prefix: Bytes(settings.leasingPrefix), namespace: namespace,
                 ageMax: settings.cacheAgeMax)
         let keys = ForwardedKV(
-            forwarder, namespace: namespace, cache: RangeCache(ageMax: settings.cacheAgeMax),
+            forwarder, namespace: namespace,
+            cache: RangeCache(ageMax: settings.cacheAgeMax, budget: budget),
             isOrdered: settings.isOrdered, leasing: leasing, metrics: counters)
         self.keys = keys
         directory = ProxyDirectory(
@@ -97,6 +102,7 @@ package final class GRPCProxy: Sendable {
             var text = MetricsText()
             counters.write(into: &text, cachedResponses: keys.cache.count)
             table.write(into: &text)
+            budget?.write(into: &text)
             statistics(&text)
             return text.bytes
         }

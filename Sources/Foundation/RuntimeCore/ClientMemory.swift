@@ -1,128 +1,129 @@
-//  Counts the memory that a member holds for single clients, and reports the clients that exceed a
-//  limit.
+//  The part of the memory budget that one client connection holds.
 
 import Synchronization
 
-/// Counts the memory that a member holds for one client connection. Thread-safe.
+/// The account of one connection in a `MemoryBudget`. Thread-safe.
 package final class ClientMemory: Sendable {
-    package enum Kind: String, CaseIterable, Sendable {
-        /// Requests that are being executed. Incomplete ones count against the limits of their
-        /// connection instead.
-        case requests
-        /// Watch events that the client has not received.
-        case events
-
-        package var bytesMax: Int {
-            switch self {
-            case .requests: Limits.clientRequestBytesMax
-            case .events: Limits.clientEventBytesMax
-            }
-        }
-    }
-
+    package let budget: MemoryBudget
     private let client: String
-    private let monitor: ClientMemoryMonitor?
-    private let requests = Atomic<Int>(0)
-    private let events = Atomic<Int>(0)
-    private let waitingRequests = Atomic<Int>(0)
-    /// Whether the client has been reported for exceeding a limit. It is reported only once,
-    /// because a client at the limit exceeds it with every request.
-    private let isReported = Atomic<Bool>(false)
+    private let held = MemoryCounts()
+    private let stalls = Atomic(false)
+    private let executing = Atomic(0)
     private let onRoomForRequests = Locked<(@Sendable () -> Void)?>(nil)
 
-    /// Creates the counters for one connection.
+    /// Creates an account that is never evicted. `MemoryBudget.open` creates those of connections.
     ///
     /// - Parameter client: the client's address, for reports.
-    package init(client: String, monitor: ClientMemoryMonitor? = nil) {
+    package init(client: String, budget: MemoryBudget = MemoryBudget()) {
         self.client = client
-        self.monitor = monitor
+        self.budget = budget
     }
 
-    /// Adds `bytes` to the count of `kind`. A negative number releases memory.
-    package func add(_ bytes: Int, _ kind: Kind) {
-        let (before, after) =
-            switch kind {
-            case .requests: requests.add(bytes, ordering: .sequentiallyConsistent)
-            case .events: events.add(bytes, ordering: .sequentiallyConsistent)
-            }
-        if kind == .requests, before > kind.bytesMax, after <= kind.bytesMax {
+    /// The bytes that the connection holds, including those that it shares with others.
+    package var bytes: Int { held.total }
+    package func bytes(of kind: MemoryBudget.Kind) -> Int { held[kind] }
+    var holding: MemoryBudget.Holding { MemoryBudget.Holding(client: client, bytes: bytes) }
+
+    /// Whether the client has stopped sending its request or receiving its responses.
+    package var isStalled: Bool {
+        get { stalls.load(ordering: .sequentiallyConsistent) }
+        set { stalls.store(newValue, ordering: .sequentiallyConsistent) }
+    }
+
+    /// Counts `bytes`, or releases them if they are negative. A `MemoryCharge` does both.
+    ///
+    /// - Parameter isShared: whether the budget counts this memory elsewhere, once for all
+    ///   connections that share it.
+    package func add(_ bytes: Int, _ kind: MemoryBudget.Kind, isShared: Bool = false) {
+        if bytes == 0 { return }
+        held.add(bytes, kind)
+        if !isShared { budget.add(bytes, kind) }
+    }
+
+    /// Returns whether `bytes` may be allocated for this connection now.
+    package func admits(_ bytes: Int, _ kind: MemoryBudget.Kind) -> Bool {
+        budget.admits(bytes, kind, heldBytes: held.total)
+    }
+
+    /// Queues a reservation of a positive number of bytes, which `admits` has refused.
+    ///
+    /// - Parameter onGrant: called on any thread and under locks, so it must only schedule work.
+    /// - Returns: a charge that is empty until then. Releasing it ends the wait.
+    package func reserve(
+        _ bytes: Int, _ kind: MemoryBudget.Kind, onGrant: @escaping @Sendable () -> Void
+    ) -> MemoryCharge {
+        let charge = MemoryCharge(0, kind, to: self)
+        let waiter = MemoryWaiters.Waiter(kind: kind, bytes: bytes, client: ObjectIdentifier(self))
+        {
+            [weak charge] in
+            guard let charge else { return }
+            charge.resize(to: bytes)
+            onGrant()
+        }
+        budget.wanted.add(bytes, kind)
+        charge.ticket.store(
+            budget.waiters.withLock { $0.add(waiter) }, ordering: .sequentiallyConsistent)
+        budget.noteShortage(of: kind)
+        // The memory may have been released since the refusal.
+        budget.grantWaiting()
+        return charge
+    }
+
+    // MARK: Fairness
+
+    /// Counts the size of requests that are being executed. A negative number ends them. This count
+    /// is apart from the budget: it keeps one connection from filling the queues of the replica.
+    package func addExecuting(_ bytes: Int) {
+        let (before, after) = executing.add(bytes, ordering: .sequentiallyConsistent)
+        if before > Limits.clientRequestBytesMax, after <= Limits.clientRequestBytesMax {
             onRoomForRequests.withLock { $0.take() }?()
         }
-        guard bytes > 0, after >= ClientMemoryMonitor.recordedBytes, let monitor else { return }
-        let hasExceeded = monitor.note(kind, before: before, after: after)
-        if hasExceeded, !isReported.exchange(true, ordering: .sequentiallyConsistent) {
-            monitor.report(client, kind)
-        }
     }
 
-    /// Counts the memory of a request that may wait indefinitely. A negative `bytes` releases that
-    /// memory. Such requests have a limit of their own, as large as that of `Kind.requests`.
-    ///
-    /// - Returns: false, without counting it, if the request does not fit.
-    @discardableResult
-    package func addWaiting(_ bytes: Int) -> Bool {
-        let total = waitingRequests.add(bytes, ordering: .sequentiallyConsistent).newValue
-        if bytes <= 0 || total <= Kind.requests.bytesMax { return true }
-        waitingRequests.subtract(bytes, ordering: .sequentiallyConsistent)
-        return false
+    package var executesTooMuch: Bool {
+        executing.load(ordering: .sequentiallyConsistent) > Limits.clientRequestBytesMax
     }
 
-    /// Calls `body` once, as soon as the requests are within their limit: at once, or on the thread
-    /// that releases them. Replaces an earlier `body` that has not been called.
+    /// Calls `body` once, as soon as `executesTooMuch` is false: at once, or on the thread that
+    /// ends a request. Replaces an earlier `body` that has not been called.
     package func whenRequestsFit(_ body: @escaping @Sendable () -> Void) {
         let mustWait = onRoomForRequests.withLock { waiter in
-            waiter = isExceeded(.requests) ? body : nil
+            waiter = executesTooMuch ? body : nil
             return waiter != nil
         }
         if !mustWait { body() }
     }
-
-    /// Whether the connection now holds more than the limit for `kind`.
-    package func isExceeded(_ kind: Kind) -> Bool {
-        let bytes =
-            switch kind {
-            case .requests: requests.load(ordering: .sequentiallyConsistent)
-            case .events: events.load(ordering: .sequentiallyConsistent)
-            }
-        return bytes > kind.bytesMax
-    }
 }
 
-/// Statistics of the memory that all client connections of a member use. Thread-safe.
-package final class ClientMemoryMonitor: Sendable {
-    package struct Figures: Sendable {
-        /// The most bytes that any connection has held since startup.
-        package var largest = 0
-        /// How often a connection has exceeded the limit.
-        package var exceeded: UInt64 = 0
+/// Memory that counts for a connection until this object is released. Thread-safe.
+package final class MemoryCharge: Sendable {
+    private let memory: ClientMemory
+    private let kind: MemoryBudget.Kind
+    private let isShared: Bool
+    private let bytes = Atomic(0)
+    /// The place among the waiters; 0 if the charge has never waited.
+    fileprivate let ticket = Atomic(0)
+
+    /// The parameters are those of `ClientMemory.add`.
+    package init(
+        _ bytes: Int, _ kind: MemoryBudget.Kind, to memory: ClientMemory, isShared: Bool = false
+    ) {
+        self.memory = memory
+        self.kind = kind
+        self.isShared = isShared
+        resize(to: bytes)
     }
 
-    private let figures = Locked<[ClientMemory.Kind: Figures]>([:])
-    fileprivate let report: @Sendable (_ client: String, ClientMemory.Kind) -> Void
-
-    /// Amounts below this are normal. They are not recorded, so that most requests take no lock.
-    fileprivate static let recordedBytes = 64 << 10
-
-    /// Creates a monitor.
-    ///
-    /// - Parameter report: called on any thread when a connection first exceeds a limit; must not
-    ///   block.
-    package init(report: @escaping @Sendable (_ client: String, ClientMemory.Kind) -> Void) {
-        self.report = report
-    }
-
-    package func figures(of kind: ClientMemory.Kind) -> Figures {
-        figures.withLock { $0[kind] ?? Figures() }
-    }
-
-    /// Records a change of one connection's memory. Returns whether it has just exceeded the limit.
-    fileprivate func note(_ kind: ClientMemory.Kind, before: Int, after: Int) -> Bool {
-        let hasExceeded = before <= kind.bytesMax && after > kind.bytesMax
-        figures.withLock { figures in
-            figures[kind, default: Figures()].largest = max(
-                figures[kind]?.largest ?? 0, after)
-            if hasExceeded { figures[kind, default: Figures()].exceeded += 1 }
+    deinit {
+        let ticket = ticket.load(ordering: .sequentiallyConsistent)
+        if ticket != 0, let waiter = memory.budget.waiters.withLock({ $0.remove(ticket) }) {
+            memory.budget.wanted.add(-waiter.bytes, kind)
         }
-        return hasExceeded
+        resize(to: 0)
+    }
+
+    package func resize(to count: Int) {
+        let before = bytes.exchange(count, ordering: .sequentiallyConsistent)
+        memory.add(count - before, kind, isShared: isShared)
     }
 }

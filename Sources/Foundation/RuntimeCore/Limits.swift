@@ -86,6 +86,9 @@ package enum Limits {
     /// about this many bytes of records; the remaining records stay in the database until they are
     /// encoded. For shorter responses, the thread switches would cost more than the copy.
     package static let shortResponseBytesMax = 512 << 10
+    /// Replaces `shortResponseBytesMax` while memory is scarce, and for watch events, of which each
+    /// watcher would get its own copy. It has room for one message of a snapshot.
+    package static let copiedResponseBytesMax = 33 << 10
     /// The most bytes of request line and headers together, on any HTTP/1.1 connection (Go's
     /// default).
     package static let httpHeaderBytesMax = 1 << 20
@@ -139,12 +142,12 @@ package enum Limits {
     /// The most watch requests, of all clients, that the apply role executes before it returns to
     /// writes.
     package static let watchRequestsPerRun = 64
-    /// Memory for the requests of one connection that are being executed. Beyond it, flow control
-    /// stops the client until some have ended.
+    /// The most bytes of requests that one connection has in execution. Beyond it, flow control
+    /// stops the client until some have ended, so that the writes of others do not queue for long.
     package static let clientRequestBytesMax = 32 << 20
-    /// The most bytes of watch events that may wait for one connection, over all its streams.
-    /// Beyond this, watchers read their events from the store later.
-    package static let clientEventBytesMax = 32 << 20
+    /// How often a request is held while it is executed: as a Raft entry, in the buffers of the WAL
+    /// and of the peers, and as a record of the database.
+    package static let executionCopies = 4
     /// The most queued requests for a hash of the whole database.
     package static let scansMax = 16
     /// The most queued ranges and transactions that may have to scan very many keys.

@@ -4,20 +4,28 @@ package import EtcdConfig
 package import EtcdHTTPServer
 package import EtcdNet
 package import Logging
-import RuntimeCore
+package import RuntimeCore
 
 /// The listeners of one kind (client, peer or metrics).
 package struct Listeners: Sendable {
-    /// The limit of memory for unfinished requests on metrics listeners, which read no bodies.
-    package static let metricsHeldBytesMax = 32 << 20
-    /// The limit of memory for unfinished requests on peer listeners: enough for one message of the
-    /// maximum size, plus ordinary traffic.
-    package static let peerHeldBytesMax = Limits.peerMessageBytesMax + 64 << 20
+    /// The memory that the connections of the listeners may hold together.
+    package enum Memory {
+        /// The budget of the process's clients.
+        case clients(MemoryBudget)
+        /// Room for one message of the maximum size, plus ordinary traffic. It is apart from the
+        /// clients' budget, and does not limit peers that have shown a trusted certificate.
+        case peers
+        /// 32 MiB apart from the clients' budget, so that no load of clients stops health checks.
+        case metrics
 
-    /// Returns the limit of memory for unfinished requests on client listeners. With the default
-    /// `--max-request-bytes`, it holds 170 requests of the maximum size.
-    package static func clientHeldBytesMax(requestBytes: some BinaryInteger) -> Int {
-        max(256 << 20, 64 * min(Int(clamping: requestBytes), 1 << 32))
+        /// Connections are closed at twice the limit of a budget.
+        fileprivate func makeBudget() -> MemoryBudget {
+            switch self {
+            case .clients(let budget): budget
+            case .peers: MemoryBudget(limit: (Limits.peerMessageBytesMax + 64 << 20) / 2)
+            case .metrics: MemoryBudget(limit: 16 << 20)
+            }
+        }
     }
 
     package let all: [Listener]
@@ -28,13 +36,11 @@ package struct Listeners: Sendable {
     ///
     /// - Parameters:
     ///   - settings: the connection limit applies to all listeners together.
-    ///   - heldBytesMax: the memory for the unfinished requests of all connections. It does not
-    ///     limit clients that have shown a trusted certificate.
     ///   - tls: returns the TLS settings for a listener with these schemes.
     ///   - what: the kind of traffic, such as `peer`, for the log.
     package static func open(
         _ ports: [ReservedPorts.Port], loops: EventLoops, settings: ListenerSettings,
-        heldBytesMax: Int, tls: ([ConfigURL.Scheme]) -> ListenerTLS?, handler: any HTTPHandler,
+        memory: Memory, tls: ([ConfigURL.Scheme]) -> ListenerTLS?, handler: any HTTPHandler,
         what: String, logger: Logger
     ) async throws -> Listeners {
         var all: [Listener] = []
@@ -45,9 +51,12 @@ package struct Listeners: Sendable {
                 "rejected the request of a web page",
                 metadata: ["listener": "\(what)", "remote-addr": "\(client)", "error": "\(reason)"])
         }
-        let budget = RequestBudget(bytesMax: heldBytesMax) { count, client in
+        let budget = memory.makeBudget()
+        if case .clients = memory { settings.servesClients = true }
+        settings.onMemoryReport = { log($0, of: budget, what: what, to: logger) }
+        settings.onDroppedRequests = { count, client in
             logger.warning(
-                "dropped unfinished requests that stalled or held too much memory",
+                "dropped unfinished requests that stalled",
                 metadata: [
                     "listener": "\(what)", "connections": "\(count)", "remote-addr": "\(client)",
                 ])
@@ -55,7 +64,10 @@ package struct Listeners: Sendable {
         do {
             for port in ports {
                 settings.tls = tls(port.schemes)
-                settings.budget = settings.tls?.authenticatesAll == true ? nil : budget
+                settings.budget = budget
+                if case .peers = memory, settings.tls?.authenticatesAll == true {
+                    settings.budget = MemoryBudget()
+                }
                 allTLS.append(settings.tls)
                 all.append(
                     try await Listener.open(
@@ -70,6 +82,28 @@ package struct Listeners: Sendable {
                 "listening for \(what) traffic", metadata: ["address": "\(listener.localAddress)"])
         }
         return Listeners(all: all, tls: allTLS)
+    }
+
+    private static func log(
+        _ report: MemoryBudget.Report, of budget: MemoryBudget, what: String, to logger: Logger
+    ) {
+        var metadata: Logger.Metadata = [
+            "listener": "\(what)", "used-bytes": "\(budget.usedBytes)",
+            "budget-bytes": "\(budget.limit)",
+        ]
+        switch report {
+        case .shortage(let largest):
+            let holders = largest.map { "\($0.client) (\($0.bytes) bytes)" }
+            metadata["largest-holders"] = "\(holders.joined(separator: ", "))"
+            logger.warning(
+                "clients have used up the memory budget; large requests wait", metadata: metadata)
+        case .evictions(let count, let reason, let first):
+            metadata["connections"] = "\(count)"
+            metadata["reason"] = "\(reason.rawValue)"
+            metadata["remote-addr"] = "\(first.client)"
+            metadata["held-bytes"] = "\(first.bytes)"
+            logger.warning("evicted client connections", metadata: metadata)
+        }
     }
 
     package func stopAccepting() async { for listener in all { await listener.stopAccepting() } }

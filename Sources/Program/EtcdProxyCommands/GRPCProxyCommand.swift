@@ -67,7 +67,9 @@ package enum GRPCProxyCommand {
                 socket: try BoundSocket(.tcp(host: url.host, port: Int(url.port))),
                 schemes: [url.scheme])
         }
-        let cluster = try await self.cluster(options, logger)
+        let budget = MemoryBudget(memoryBytes: AvailableMemory.bytes())
+        var cluster = try await self.cluster(options, logger)
+        cluster.connection.budget = budget
         let clusterTLS = try cluster.makeTLS()
         let loops = EventLoops(count: EventLoops.suitableCount)
         var pageTLS = cluster.tls
@@ -82,13 +84,13 @@ package enum GRPCProxyCommand {
         clientSettings.origins.followsCORSFlag = false
         let clients = try await Listeners.open(
             ports, loops: loops, settings: clientSettings,
-            heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: options.sendBytesMax),
+            memory: .clients(budget),
             tls: { _ in tls }, handler: proxy.clientHandler, what: "gRPC proxy client",
             logger: logger)
         let metrics = try await Listeners.open(
             metricsPorts.map { [$0] } ?? [], loops: loops,
             settings: ListenerSettings(maxConnections: shares.metrics),
-            heldBytesMax: Listeners.metricsHeldBytesMax,
+            memory: .metrics,
             tls: { $0.contains(where: \.isSecure) ? tls : nil }, handler: proxy.pageHandler,
             what: "gRPC proxy metrics", logger: logger)
         let background = Task { await proxy.run() }

@@ -96,13 +96,13 @@ package final class ProxyService: Sendable {
         clients = try await Listeners.open(
             ports.clients, loops: loops,
             settings: ListenerSettings(config, maxConnections: room),
-            heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: config.maxRequestBytes),
+            memory: .clients(MemoryBudget(memoryBytes: AvailableMemory.bytes())),
             tls: { tls.forClients($0) },
             handler: handler, what: "client", logger: logger)
         metrics = try await Listeners.open(
             ports.metrics, loops: loops,
             settings: ListenerSettings(config, maxConnections: shares.metrics),
-            heldBytesMax: Listeners.metricsHeldBytesMax,
+            memory: .metrics,
             tls: { tls.forMetrics($0) },
             handler: ProxyMetricsHandler(page: page), what: "metrics", logger: logger)
         for listener in clients.all {

@@ -1,42 +1,91 @@
 //  The parts of watch responses that members and proxies share.
 
+import Protobuf
 package import RuntimeCore
 
-/// The events of one watch response, already encoded as field 11 of `WatchResponse`. Each encoded
-/// event is called a frame.
+/// An `Event` whose key values are encoded already.
+package struct EncodedEvent: Sendable {
+    package let isDelete: Bool
+    package let kv: StoredBytes
+    package let previous: StoredBytes?
+
+    package init(isDelete: Bool, kv: StoredBytes, previous: StoredBytes? = nil) {
+        self.isDelete = isDelete
+        self.kv = kv
+        self.previous = previous
+    }
+
+    /// The size of the `Event`.
+    package var messageBytes: Int {
+        (isDelete ? ProtobufSize.field(1, 1) : 0) + ProtobufSize.field(2, count: kv.count)
+            + (previous.map { ProtobufSize.field(3, count: $0.count) } ?? 0)
+    }
+
+    /// The size as an element of `WatchResponse.events`, with tag and length.
+    package var byteCount: Int { ProtobufSize.field(11, count: messageBytes) }
+
+    /// The memory that the event takes in a list.
+    package var memoryBytes: Int {
+        MemoryLayout<Self>.stride + kv.memoryBytes + (previous?.memoryBytes ?? 0)
+    }
+
+    var isInPlace: Bool { kv.isInPlace || previous?.isInPlace == true }
+
+    /// The same event, without references to the database.
+    package var copied: EncodedEvent {
+        EncodedEvent(
+            isDelete: isDelete, kv: .heap(kv.bytes), previous: previous.map { .heap($0.bytes) })
+    }
+
+    func append(to output: inout [UInt8]) {
+        output.appendHeader(11, count: messageBytes)
+        if isDelete { output.appendField(1, 1) }
+        output.appendHeader(2, count: kv.count)
+        kv.append(to: &output)
+        guard let previous else { return }
+        output.appendHeader(3, count: previous.count)
+        previous.append(to: &output)
+    }
+}
+
+/// The events of one watch response. A response consists of its other fields, followed by the
+/// events in order; it may be fragmented between any two events.
 ///
-/// The object is immutable, so all watchers that receive the same events of a write share it, and
-/// different responses can share single frames. A response consists of its other fields, followed
-/// by the frames in order; it may be fragmented between any two frames.
+/// The object is immutable, so all watchers that receive the same events share it. It counts
+/// against the memory budget once, until the last of them has sent it.
 package final class EncodedEvents: Sendable {
-    private let first: Bytes
-    /// The frames after the first. They are kept separately, so that the usual single event needs
-    /// no array.
-    private let others: [Bytes]
-    /// Total size of all frames.
+    private let events: [EncodedEvent]
+    private let budget: MemoryBudget?
+    /// The encoded size of all events.
     package let byteCount: Int
+    package let memoryBytes: Int
+    /// Whether some records are still in the database.
+    package let isInPlace: Bool
 
-    package init(_ frame: Bytes) {
-        first = frame
-        others = []
-        byteCount = frame.count
+    /// Creates a list, which must not be empty. A short list copies its records out of the
+    /// database, so that an event loop can send it without waiting for the disk.
+    package init(_ events: [EncodedEvent], budget: MemoryBudget? = nil) {
+        precondition(!events.isEmpty)
+        let byteCount = events.reduce(0) { $0 + $1.byteCount }
+        let refers = events.contains { $0.isInPlace }
+        let copies = refers && byteCount <= Limits.copiedResponseBytesMax
+        self.byteCount = byteCount
+        self.events = copies ? events.map { $0.copied } : events
+        self.budget = budget
+        isInPlace = refers && !copies
+        memoryBytes = self.events.reduce(0) { $0 + $1.memoryBytes }
+        budget?.add(memoryBytes, .events)
     }
 
-    /// Creates the list from encoded events. `frames` must not be empty.
-    package init(_ frames: [Bytes]) {
-        precondition(!frames.isEmpty)
-        first = frames[0]
-        others = Array(frames.dropFirst())
-        byteCount = frames.reduce(0) { $0 + $1.count }
-    }
+    deinit { budget?.add(-memoryBytes, .events) }
 
-    package var count: Int { others.count + 1 }
+    package var count: Int { events.count }
 
-    /// One event with its tag and length.
-    package subscript(position: Int) -> Bytes { position == 0 ? first : others[position - 1] }
+    package subscript(position: Int) -> EncodedEvent { events[position] }
 
+    /// Appends events as field 11 of `WatchResponse`.
     package func append(_ range: Range<Int>, to output: inout [UInt8]) {
-        for position in range { output.append(contentsOf: self[position]) }
+        for position in range { events[position].append(to: &output) }
     }
 
     /// Divides the events into fragments of less than `bytes`; a larger event is a fragment of its
@@ -47,7 +96,7 @@ package final class EncodedEvents: Sendable {
         var start = 0
         var size = 0
         for position in 0..<count {
-            let next = self[position].count
+            let next = self[position].byteCount
             if position > start, size + next >= bytes {
                 fragments.append(start..<position)
                 start = position

@@ -1,6 +1,7 @@
 //  The KV service's messages for puts, ranges, deletions and compactions, and the header of all
 //  responses (Protocol/grpc-v3.md 2).
 
+import Protobuf
 package import RuntimeCore
 
 /// The cluster, member, revision and term of a response. Zero if the service omits them.
@@ -226,7 +227,17 @@ package struct PutResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.PutResponse"
 
     package var header: ResponseHeader?
-    package var prevKV: KeyValue?
+    /// `prevKV` in encoded form. A large record stays in the database until it is sent.
+    package var previousRecord: StoredBytes?
+    private var previous: KeyValue?
+
+    package var prevKV: KeyValue? {
+        get { previousRecord.flatMap { try? KeyValue(decoding: $0.bytes) } ?? previous }
+        set {
+            previous = newValue
+            previousRecord = nil
+        }
+    }
 
     package init() {}
 
@@ -239,6 +250,28 @@ package struct PutResponse: ProtobufMessage {
         visitor.field(1, "header", &header)
         visitor.field(2, "prev_kv", &prevKV)
     }
+
+    package func measure() -> Int {
+        let previousBytes = previousRecord?.count ?? previous?.measure()
+        return (header.map { ProtobufSize.field(1, count: $0.measure()) } ?? 0)
+            + (previousBytes.map { ProtobufSize.field(2, count: $0) } ?? 0)
+    }
+
+    package func write(_ writer: inout MessageWriter) {
+        if let header { writer.message(1, "header", header) }
+        if let previousRecord {
+            var record = previousRecord.bytes
+            writer.field(2, "prev_kv", &record)
+        } else if let previous {
+            writer.message(2, "prev_kv", previous)
+        }
+    }
+
+    package static func == (left: PutResponse, right: PutResponse) -> Bool {
+        left.header == right.header && left.prevKV == right.prevKV
+    }
+
+    package func hash(into hasher: inout Hasher) { hasher.combine(header) }
 }
 
 /// Deletes one key or a range of keys.

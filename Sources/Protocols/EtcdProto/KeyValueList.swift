@@ -28,6 +28,12 @@ package struct KeyValueList: Sendable {
     /// The size of all elements with tag and length.
     package var encodedBytes: Int { frames.count + (rest?.records.encodedBytes ?? 0) }
 
+    /// The heap memory that the list retains.
+    package var memoryBytes: Int { frames.count + (rest?.records.memoryBytes ?? 0) }
+
+    /// Whether some elements are still in the database.
+    package var isInPlace: Bool { rest != nil }
+
     /// Reserves room for elements of this total size, including their tags and lengths.
     package mutating func reserve(bytes: Int) { frames.reserveCapacity(bytes) }
 
@@ -56,15 +62,8 @@ package struct KeyValueList: Sendable {
 
     /// Passes the encoded elements to `body`, in order.
     package func forEachRecord(_ body: (Bytes) -> Void) {
-        let bytes = Bytes(frames)
-        var position = 0
-        while position < frames.count {
-            let (start, end) = recordBounds(at: position)
-            body(bytes[start..<end])
-            position = end
-        }
-        guard let records = rest?.records else { return }
-        for index in 0..<records.count { body(records.withRecord(index) { Bytes(Array($0)) }) }
+        var iterator = makeIterator()
+        while let record = iterator.nextRecord() { body(record.bytes) }
     }
 
     /// The bounds of the element at `position`, without tag and length.
@@ -88,19 +87,21 @@ package struct KeyValueList: Sendable {
         return encodedBytes
     }
 
+    /// Returns `frames` with the tag of `field`.
+    private func frames(field: Int) -> [UInt8] {
+        if field == Self.field { return frames }
+        var frames = frames
+        var position = 0
+        while position < frames.count {
+            frames[position] = UInt8(field << 3 | 2)
+            position = recordBounds(at: position).end
+        }
+        return frames
+    }
+
     /// Passes all elements to `body`, in parts, with the tag of `field`.
     func withFrames(field: Int, _ body: (UnsafeRawBufferPointer) -> Void) {
-        if field == Self.field {
-            frames.withUnsafeBytes { body($0) }
-        } else {
-            var frames = frames
-            var position = 0
-            while position < frames.count {
-                frames[position] = UInt8(field << 3 | 2)
-                position = recordBounds(at: position).end
-            }
-            frames.withUnsafeBytes { body($0) }
-        }
+        frames(field: field).withUnsafeBytes { body($0) }
         guard let records = rest?.records else { return }
         for index in 0..<records.count {
             records.withRecord(index) { record in
@@ -110,15 +111,20 @@ package struct KeyValueList: Sendable {
         }
     }
 
-    /// Encodes the elements for `RangeResponse`, in parts.
+    /// Encodes the elements as a field of a response, in parts.
     package struct Reader: Sendable {
-        private let list: KeyValueList
+        private var list: KeyValueList
+        private let field: Int
         private var framesRead = 0
         /// The next stored record, and how much of it has been read.
         private var index = 0
         private var recordRead = 0
 
-        package init(_ list: KeyValueList) { self.list = list }
+        package init(_ list: KeyValueList, field: Int) {
+            self.list = list
+            self.field = field
+            self.list.frames = list.frames(field: field)
+        }
 
         package var isAtEnd: Bool {
             framesRead == list.frames.count && index == (list.rest?.records.count ?? 0)
@@ -134,7 +140,7 @@ package struct KeyValueList: Sendable {
             while output.count < end, index < records.count {
                 let isRead = records.withRecord(index) { record in
                     if recordRead == 0 {
-                        FrameHead(field: KeyValueList.field, count: record.count)
+                        FrameHead(field: field, count: record.count)
                             .withUnsafeBytes { output.append(contentsOf: $0) }
                     }
                     // At least one byte, because 0 means that the head has not been written.
@@ -179,7 +185,7 @@ extension KeyValueList: Sequence, ExpressibleByArrayLiteral {
     package func makeIterator() -> Iterator { Iterator(self) }
 
     /// Decodes the elements one by one.
-    package struct Iterator: IteratorProtocol {
+    package struct Iterator: IteratorProtocol, Sendable {
         private let list: KeyValueList
         private let bytes: Bytes
         private var position = 0
@@ -191,18 +197,19 @@ extension KeyValueList: Sequence, ExpressibleByArrayLiteral {
         }
 
         package mutating func next() -> KeyValue? {
-            let record: Bytes
+            nextRecord().map { (try? KeyValue(decoding: $0.bytes)) ?? KeyValue() }
+        }
+
+        /// Returns the next element without decoding or copying it.
+        package mutating func nextRecord() -> StoredBytes? {
             if position < bytes.count {
                 let (start, end) = list.recordBounds(at: position)
                 position = end
-                record = bytes[start..<end]
-            } else if let records = list.rest?.records, index < records.count {
-                record = records.withRecord(index) { Bytes(Array($0)) }
-                index += 1
-            } else {
-                return nil
+                return .heap(bytes[start..<end])
             }
-            return (try? KeyValue(decoding: record)) ?? KeyValue()
+            guard let records = list.rest?.records, index < records.count else { return nil }
+            index += 1
+            return records[index - 1]
         }
     }
 

@@ -130,6 +130,8 @@ package struct MessageReader: FieldVisitor {
     }
 
     package mutating func field(_ number: Int, _ name: StaticString, _ list: inout KeyValueList) {
+        // The list is most of its message. Growing it step by step would take thrice its size.
+        if self.number == number, list.isEmpty { list.reserve(bytes: reader.bytesLeft + 1) }
         while self.number == number {
             let record = takeBytes()
             do throws(ProtobufError) {

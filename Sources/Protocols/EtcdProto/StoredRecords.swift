@@ -15,6 +15,7 @@ package struct StoredRecords: Sendable {
     private let owner: any AnyObject & Sendable
     private var places: [Place] = []
     private var copies: [Bytes] = []
+    private var copiedBytes = 0
     /// The size of all records with tag and length.
     package private(set) var encodedBytes = 0
 
@@ -25,6 +26,17 @@ package struct StoredRecords: Sendable {
 
     package var count: Int { places.count }
 
+    /// The heap memory that the list retains.
+    package var memoryBytes: Int { places.capacity * MemoryLayout<Place>.stride + copiedBytes }
+
+    package mutating func reserve(count: Int) { places.reserveCapacity(count) }
+
+    subscript(index: Int) -> StoredBytes {
+        let place = places[index]
+        if place.isCopy { return .heap(copies[Int(place.address)]) }
+        return .inPlace(owner: owner, address: place.address, count: Int(place.count))
+    }
+
     /// Appends a record in the owner's memory. It must not change while the owner exists.
     package mutating func append(inPlace record: UnsafeRawBufferPointer) {
         append(UInt(bitPattern: record.baseAddress), record.count, isCopy: false)
@@ -34,6 +46,7 @@ package struct StoredRecords: Sendable {
     package mutating func append(_ record: Bytes) {
         append(UInt(copies.count), record.count, isCopy: true)
         copies.append(record)
+        copiedBytes += record.count
     }
 
     private mutating func append(_ address: UInt, _ count: Int, isCopy: Bool) {

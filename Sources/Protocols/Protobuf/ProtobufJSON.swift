@@ -127,26 +127,34 @@ package enum ProtobufJSON {
 
     /// Writes a JSON string of standard base64 with padding.
     package static func writeBase64(_ bytes: Bytes, into output: inout [UInt8]) {
-        output.reserveCapacity(output.count + (bytes.count + 2) / 3 * 4 + 2)
         output.append(UInt8(ascii: "\""))
-        let alphabet = alphabet
-        bytes.withUnsafeBytes { buffer in
-            var position = 0
-            while position < buffer.count {
-                let count = min(3, buffer.count - position)
-                var group: UInt32 = 0
-                for offset in 0..<3 {
-                    let byte = offset < count ? buffer[position + offset] : 0
-                    group = group << 8 | UInt32(byte)
+        bytes.withUnsafeBytes { appendBase64($0, to: &output) }
+        output.append(UInt8(ascii: "\""))
+    }
+
+    /// Appends base64 without quotes. A value may be passed in parts, if the size of each part but
+    /// the last is a multiple of 3.
+    package static func appendBase64(_ bytes: UnsafeRawBufferPointer, to output: inout [UInt8]) {
+        let groups = (bytes.count + 2) / 3
+        let start = output.count
+        output.append(contentsOf: repeatElement(0, count: 4 * groups))
+        alphabet.withUnsafeBufferPointer { digits in
+            output.withUnsafeMutableBufferPointer { text in
+                func byte(_ index: Int) -> Int { index < bytes.count ? Int(bytes[index]) : 0 }
+                for group in 0..<groups {
+                    let bits =
+                        byte(3 * group) << 16 | byte(3 * group + 1) << 8 | byte(3 * group + 2)
+                    let place = start + 4 * group
+                    text[place] = digits[bits >> 18]
+                    text[place + 1] = digits[bits >> 12 & 63]
+                    text[place + 2] = digits[bits >> 6 & 63]
+                    text[place + 3] = digits[bits & 63]
                 }
-                for digit in 0..<4 {
-                    let code = Int(group >> UInt32(18 - 6 * digit) & 63)
-                    output.append(digit <= count ? alphabet[code] : UInt8(ascii: "="))
-                }
-                position += 3
             }
         }
-        output.append(UInt8(ascii: "\""))
+        for place in output.indices.suffix(3 * groups - bytes.count) {
+            output[place] = UInt8(ascii: "=")
+        }
     }
 
     /// Decodes base64 in either alphabet, with or without padding, ignoring line breaks. Returns

@@ -45,6 +45,8 @@ package struct ProtobufReader: Sendable {
     private var end: Int
     /// The offset of the next byte in the outermost message.
     package private(set) var offset = 0
+    /// The unread bytes of the current message.
+    package var bytesLeft: Int { end - offset }
     /// The number of the field that `next` returned last.
     private var field = 0
     private var wireType = WireType.varint

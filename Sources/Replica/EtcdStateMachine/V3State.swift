@@ -179,6 +179,7 @@ package final class V3State {
         storeSettings.keysOnlyIncludesLeases = settings.serverVersion < .etcd37
         storeSettings.savedChangesMin = settings.indexChangesMin
         storeSettings.savedStepBytes = settings.indexStepBytes
+        storeSettings.budget = MemoryBudget(memoryBytes: settings.memoryBytes)
         store = try MVCCStore.open(
             backend: backend, settings: storeSettings, savedIn: files, random: random)
         lessor = Lessor(
@@ -191,7 +192,9 @@ package final class V3State {
         hub = WatchHub(
             history: store.reader,
             settings: WatchHub.Settings(
-                progressMilliseconds: settings.watchProgressMilliseconds), random: random)
+                progressMilliseconds: settings.watchProgressMilliseconds,
+                budget: storeSettings.budget),
+            random: random)
         appliedIndex = DatabaseRecords.appliedIndex(in: backend)
         appliedTerm = DatabaseRecords.appliedTerm(in: backend)
         views = V3ReadState(

@@ -66,6 +66,15 @@ package final class ReadView: Sendable {
     /// The object that keeps the committed pages valid. It does not retain the pending writes.
     package var pages: any AnyObject & Sendable { snapshot }
 
+    /// Returns where a value is stored that `scan` has just passed to its caller. Call it only on
+    /// the writer's thread, because the pending writes must not have changed since the scan began.
+    package func place(
+        of value: UnsafeRawBufferPointer, key: UnsafeRawBufferPointer, in bucket: Bucket
+    ) -> Place {
+        if case .value(let pending) = buffer.find(bucket.number, key) { return .pending(pending) }
+        return .committed(value)
+    }
+
     package func get(_ bucket: Bucket, key: Bytes) -> Bytes? {
         key.withUnsafeBytes { key in
             switch buffer.find(bucket.number, key) {

@@ -7,10 +7,8 @@ import RuntimeCore
 /// An encoder that returns the JSON of an event in parts. Together they equal the output of
 /// `V2Event.writeJSON`.
 package struct V2EventParts {
-    /// A part ends at the first opportunity after this size.
-    private static let partBytes = 256 << 10
     /// The bytes of a value that are escaped in one step.
-    private static let sliceBytes = 32 << 10
+    private static let sliceBytes = 16 << 10
 
     private enum Step {
         case text(StaticString)
@@ -46,8 +44,10 @@ package struct V2EventParts {
     package var isFinished: Bool { steps.isEmpty && bytes.isEmpty }
 
     /// Returns the next part; an empty one after the last.
-    package mutating func next() -> [UInt8] {
-        while bytes.count < Self.partBytes, let step = steps.popLast() { perform(step) }
+    ///
+    /// - Parameter partBytes: the part ends at the first opportunity after this size.
+    package mutating func next(bytes partBytes: Int = 256 << 10) -> [UInt8] {
+        while bytes.count < partBytes, let step = steps.popLast() { perform(step) }
         defer { bytes = [] }
         return bytes
     }

@@ -98,7 +98,7 @@ final class GRPCTestClient {
     }
 
     /// The bytes of unfinished requests that the connection counts.
-    var heldBytes: Int? { session?.collectedBytes }
+    var heldBytes: Int? { session?.streams.reduce(0) { $0 + $1.collectedBytes } }
 
     // MARK: sending
 

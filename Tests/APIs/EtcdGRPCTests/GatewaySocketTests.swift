@@ -22,6 +22,7 @@ private final class RecordingWriter: WebSocketWriter {
     var onClose: (() -> Void)?
     var onWritable: (() -> Void)?
     private(set) var lines: [String] = []
+    private var fragments = ""
     private(set) var isFinished = false
 
     init(_ loop: EmbeddedEventLoop) { self.loop = loop }
@@ -31,9 +32,10 @@ private final class RecordingWriter: WebSocketWriter {
         return lines
     }
 
-    func send(text: ByteBuffer) {
+    func send(text: ByteBuffer, isFinal: Bool) {
         precondition(!isFinished, "a line after the end")
-        lines.append(String(buffer: text))
+        fragments += String(buffer: text)
+        if isFinal { lines.append(exchange(&fragments, with: "")) }
     }
 
     func finish() {
@@ -42,6 +44,7 @@ private final class RecordingWriter: WebSocketWriter {
     }
 
     func abort() { finish() }
+    func beginWaiting() {}
 }
 
 @Suite(.oneAtATime) struct GatewaySocketTests {
@@ -74,6 +77,16 @@ private final class RecordingWriter: WebSocketWriter {
     private func header(_ revision: Int) -> String {
         "{\"cluster_id\":\"193\",\"member_id\":\"42\",\"revision\":\"\(revision)\","
             + "\"raft_term\":\"2\"}"
+    }
+
+    @Test("a line that is written in parts is one message", arguments: [1, 5_000])
+    func fragments(bytes: Int) {
+        let writer = RecordingWriter(EmbeddedEventLoop())
+        let socket = GatewaySocket(writer, audit: nil)
+        let text = String(repeating: "x", count: bytes)
+        for part in [text, "a\n" + text, "\n", "b", text] { socket.write(ByteBuffer(string: part)) }
+        socket.finish()
+        #expect(writer.lines == [text + "a", text, "b" + text])
     }
 
     @Test("a single request receives one line, and then the socket is closed")

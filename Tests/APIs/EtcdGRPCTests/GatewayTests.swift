@@ -48,10 +48,13 @@ import Testing
         let value = String(repeating: "QUJD", count: 200_000)
         fixture.post("/v3/kv/put", "{\"key\":\"YQ==\",\"value\":\"\(value)\"}")
         let range = fixture.post("/v3/kv/range", "{\"key\":\"YQ==\"}")
-        #expect(range.status == nil && pool.count == 1)
+        #expect(range.body.isEmpty && pool.count == 1)
         if isClosed { range.close() }
-        pool.runFirst()
-        fixture.member.run()
+        while pool.count > 0 {
+            pool.runFirst()
+            fixture.member.run()
+        }
+        #expect(range.parts.allSatisfy { $0.utf8.count <= 256 << 10 })
         #expect(range.isFinished == !isClosed)
         #expect(range.body.contains("\"value\":\"\(value)\"}],\"count\":\"1\"}") == !isClosed)
     }

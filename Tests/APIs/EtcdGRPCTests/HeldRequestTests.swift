@@ -1,5 +1,4 @@
-//  Requests that wait in a call count against the memory limit of the connection, over gRPC and the
-//  JSON gateway.
+//  Requests that wait in a call count against the memory budget, over gRPC and the JSON gateway.
 
 import EtcdHTTPServer
 import EtcdNet
@@ -48,13 +47,7 @@ struct HeldRequestTests {
         0x15, 0xED, 5, 0, 0, 0,
     ]
 
-    private func settings(holding count: Int) -> ListenerSettings {
-        var settings = ListenerSettings()
-        settings.http2.collectedBytesMax = count
-        return settings
-    }
-
-    private func connect(holding count: Int) throws -> GRPCTestClient {
+    private func connect() throws -> GRPCTestClient {
         try GRPCTestClient(
             [
                 .unary("etcdserverpb.KV", "Put") {
@@ -65,7 +58,7 @@ struct HeldRequestTests {
                     (_: PutRequest, call: ServerCall<PutResponse>) in
                     call.send(PutResponse())
                 },
-            ], settings: settings(holding: count))
+            ])
     }
 
     private func begin(
@@ -78,13 +71,10 @@ struct HeldRequestTests {
     @Test("a request counts until it is complete or its call has ended")
     func calls() throws {
         let size = Self.message.count
-        let client = try connect(holding: 3 * size)
+        let client = try connect()
         for stream in [1, 3, 5] { try begin(client, stream: stream) }
         #expect(client.heldBytes == 3 * size)
         #expect(try client.responses() == [])
-        try begin(client, stream: 7)
-        #expect(try client.responses() == ["reset 2"])
-        #expect(client.heldBytes == 3 * size)
         #expect(try client.call(Self.put, Self.message, stream: 9).last == "grpc-status: 0 end")
         #expect(client.heldBytes == 3 * size)
 
@@ -99,9 +89,9 @@ struct HeldRequestTests {
         #expect(client.heldBytes == 0)
     }
 
-    @Test("a complete request does not count, however long its call lasts")
+    @Test("a complete request is not unfinished, however long its call lasts")
     func served() throws {
-        let client = try connect(holding: 1_000)
+        let client = try connect()
         try begin(client, "/etcdserverpb.KV/Stay", stream: 1)
         #expect(client.heldBytes == Self.message.count)
         try client.data([], stream: 1, ends: true)
@@ -125,41 +115,31 @@ struct HeldRequestTests {
 
     @Test("a compressed request counts with its decompressed size")
     func compressed() throws {
-        let client = try connect(holding: 1_000)
+        let client = try connect()
         try client.open(Self.put, stream: 1, fields: [("grpc-encoding", "gzip")])
         try client.data(GRPCTestClient.framed(Self.gzipped, flags: 1), stream: 1)
         #expect(client.heldBytes == 5)
     }
 
-    @Test("the requests of waiting calls have a limit of their own")
+    @Test("the requests of waiting calls count until these end")
     func waiting() throws {
-        let room = 2 * Self.message.count
-        let client = try GRPCTestClient([
-            .unary("etcdserverpb.KV", "Fill") { (_: PutRequest, call: ServerCall<PutResponse>) in
-                call.metadata.connection.memory.addWaiting(Limits.clientRequestBytesMax - room)
-                call.respond(PutResponse())
-            },
-            .unary("etcdserverpb.KV", "Put") { (_: PutRequest, call: ServerCall<PutResponse>) in
-                call.lastsUntilStop()
-            },
-        ])
-        func isRejected(stream: Int) throws -> Bool {
-            let early = try client.call(Self.put, Self.message, stream: stream)
-            client.loop.run()
-            let responses = try early + client.responses()
-            return responses.contains { $0.contains("grpc-status: 14") }
+        let settings = ListenerSettings()
+        let method = MethodDescriptor.unary("etcdserverpb.KV", "Put") {
+            (_: PutRequest, call: ServerCall<PutResponse>) in call.lastsUntilStop()
         }
-        _ = try client.call("/etcdserverpb.KV/Fill", Self.message, stream: 1)
-        #expect(try [3, 5, 7].map(isRejected) == [false, false, true])
-        try client.reset(3)
-        #expect(try [9, 11].map(isRejected) == [false, true])
+        let client = try GRPCTestClient([method], maxRequestBytes: 1 << 20, settings: settings)
+        let request = PutRequest(key: Bytes([UInt8](repeating: 7, count: 100_000)))
+        _ = try client.call(Self.put, ServiceFixture.bytes(request))
+        #expect((90_000...110_000).contains(settings.budget.usedBytes))
+        try client.reset(1)
+        #expect(settings.budget.usedBytes == 0)
     }
 
     @Test("a compressed request fails while the connection's requests exceed their limit")
     func compressedBeyondLimit() throws {
         let client = try GRPCTestClient([
             .unary("etcdserverpb.KV", "Put") { (_: PutRequest, call: ServerCall<PutResponse>) in
-                call.metadata.connection.memory.add(Limits.clientRequestBytesMax + 1, .requests)
+                call.metadata.connection.memory.addExecuting(Limits.clientRequestBytesMax + 1)
                 call.respond(PutResponse())
             }
         ])
@@ -211,14 +191,14 @@ struct HeldRequestTests {
         fixture.member.run()
     }
 
-    @Test("incomplete messages count over HTTP/2, up to the limit")
+    @Test("incomplete messages count over HTTP/2")
     func gatewayConnection() throws {
         let fixture = try GatewayFixture()
         let key = [UInt8](repeating: UInt8(ascii: "A"), count: 400)
         let part = Array("{\"create_request\":{\"key\":\"".utf8) + key
         let client = try GRPCTestClient(
             serving: fixture.gateway, table: fixture.table, loop: fixture.member.loop,
-            settings: settings(holding: 2 * part.count))
+            settings: ListenerSettings())
         func post(stream: Int) throws {
             try client.open("/v3/watch", stream: stream, type: "application/json")
             try client.data(part, stream: stream)
@@ -226,11 +206,6 @@ struct HeldRequestTests {
         for stream in [1, 3] { try post(stream: stream) }
         #expect(client.heldBytes == 2 * part.count)
         #expect(try client.responses() == [])
-        try post(stream: 5)
-        let rejection = try client.responses()
-        #expect(rejection.first?.hasPrefix(":status: 413") == true)
-        #expect(rejection.last == "reset 0")
-        #expect(client.heldBytes == 2 * part.count)
 
         try client.data(Array("\"}}".utf8), stream: 1)
         #expect(client.heldBytes == part.count)

@@ -88,7 +88,7 @@ struct LongResponseTests {
         #expect(pool.count == 0)
     }
 
-    @Test("of slow clients are copied after a while")
+    @Test("of slow clients are never copied")
     func slowClient() throws {
         let stream = try fixture.begin(Self.range, Self.all)
         fixture.member.run()
@@ -96,8 +96,8 @@ struct LongResponseTests {
             pool.runFirst()
             fixture.member.run()
         }
-        fixture.member.loop.advanceTime(by: LongMessage.storageTime)
-        #expect(pool.count == 1)
+        fixture.member.loop.advanceTime(by: .hours(1))
+        #expect(pool.count == 0)
         #expect(try receive(stream) == expected)
     }
 
@@ -120,20 +120,4 @@ struct LongResponseTests {
 
     private static let long = WatchResponse(
         events: [Event(kv: KeyValue(value: Bytes([UInt8](repeating: 1, count: 600_000))))])
-
-    @Test("have parts that add up to the message", arguments: [false, true])
-    func parts(isDetached: Bool) throws {
-        func check(_ message: some ProtobufMessage) {
-            let size = message.measure()
-            var parts = LongResponse.parts(of: message, size: size)
-            var output = parts.next()
-            if isDetached { parts.detach() }
-            while case let part = parts.next(), !part.isEmpty { output += part }
-            #expect(output == ServiceFixture.bytes(message))
-        }
-        check(expected)
-        check(RangeStreamResponse(rangeResponse: expected))
-        check(RangeStreamResponse())
-        check(TxnResponse(responses: [ResponseOp(response: .range(expected))]))
-    }
 }

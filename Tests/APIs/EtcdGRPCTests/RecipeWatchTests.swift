@@ -22,7 +22,8 @@ struct RecipeWatchTests {
         var reasons: [String] = []
         let watch = try RecipeWatch.start(
             WatchCreateRequest(key: Bytes("lock/")), handler: fixture.handler,
-            dispatcher: ReplyDispatchers([loop], firstNumber: 0).dispatcher(of: loop)
+            dispatcher: ReplyDispatchers([loop], firstNumber: 0).dispatcher(of: loop),
+            memory: ClientMemory(client: "")
         ) { event in
             if case .ended(let reason) = event { reasons.append(reason) }
         }.get()

@@ -99,7 +99,7 @@ final class Fixture {
     func send(
         _ method: String, _ target: String, _ headers: [(String, String)] = [],
         body: String = "", isTLS: Bool = false, commonName: String? = nil,
-        leavesAtStart: Bool = false
+        leavesAtStart: Bool = false, memory: ClientMemory? = nil
     ) -> RecordingResponder {
         var fields = HTTPHeaders([("Host", "h:2379")])
         for each in headers { fields.replaceOrAdd(name: each.0, value: each.1) }
@@ -108,7 +108,7 @@ final class Fixture {
             method: method, target: target, headers: fields, version: .http11,
             connection: ConnectionInfo(
                 remoteAddress: "127.0.0.1:1", localAddress: "127.0.0.1:2379", isTLS: isTLS,
-                commonName: commonName))
+                commonName: commonName, memory: memory))
         let responder = RecordingResponder(loop)
         responder.closesAtStart = leavesAtStart
         let plan = router.plan(for: head, responder: responder)

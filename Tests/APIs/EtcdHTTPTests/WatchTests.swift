@@ -120,14 +120,20 @@ extension Fixture {
         #expect(!response.isFinished)
     }
 
-    @Test func disconnectsAClientThatIsTooSlow() {
+    /// While there is memory, the backlog also takes what etcd would leave in the socket.
+    @Test(arguments: [(1, 101...101), (Int.max, 5_000...20_000)])
+    func disconnectsAClientThatIsTooSlow(budgetBytes: Int, expected: ClosedRange<Int>) {
         let fixture = Fixture()
-        let response = fixture.send("GET", "/v2/keys/a?wait=true&stream=true")
+        let memory = ClientMemory(client: "", budget: MemoryBudget(limit: budgetBytes))
+        let response = fixture.send("GET", "/v2/keys/a?wait=true&stream=true", memory: memory)
         response.isWritable = false
-        for index in 0...UInt64(Limits.v2StreamBacklogMax) {
-            fixture.deliver(.v2Watch(event(index)))
+        var count = 0
+        while !response.isFinished, count <= expected.upperBound {
+            count += 1
+            fixture.deliver(.v2Watch(event(UInt64(count))))
         }
-        #expect(response.isFinished)
+        #expect(expected.contains(count))
+        #expect(memory.budget.usedBytes == 0)
         #expect(fixture.v2State.watcherCount == 0)
     }
 

@@ -82,7 +82,7 @@ private final class AnySocket: HTTPBodySink {
 
     func receive(_ chunk: ByteBuffer) -> EventLoopFuture<Void> {
         promise(chunk.readableBytes <= 1_000, "a message over the bound")
-        writer.send(text: chunk)
+        writer.send(text: chunk, isFinal: true)
         return writer.eventLoop.makeSucceededVoidFuture()
     }
 

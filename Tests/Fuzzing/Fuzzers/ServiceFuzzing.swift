@@ -56,6 +56,11 @@ private final class AnyWire: CallTransport {
         promise((try? Message.decode(Bytes(bytes))) != nil, "an response that cannot be read")
     }
 
+    func send(_ response: EventsResponse) {
+        let bytes = Bytes(response.encoded())
+        promise((try? WatchResponse.decode(bytes)) != nil, "a response that cannot be read")
+    }
+
     func finish() { end() }
 
     func fail(_ status: GRPCStatus) { end() }

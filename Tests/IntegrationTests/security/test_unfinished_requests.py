@@ -1,14 +1,15 @@
 """Requests that a client never finishes hold limited resources, and do not affect other clients.
 UnfinishedRequestsTests tests the timeouts in virtual time."""
 
+import concurrent.futures
 import contextlib
-import select
 import socket
 import struct
 
 import pytest
 
 import harness
+import little_memory
 import rawhttp
 import v3_wire
 from test_auth import CHEAP, enable_v3
@@ -18,8 +19,7 @@ from v3_proxy import Proxy
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no such limits")
 MIB = 1 << 20
 FORM = ("Content-Type", "application/x-www-form-urlencoded")
-# Unfinished requests may hold 256 MiB on the client port, and 16 KiB for each connection.
-HELD_MIB, FREE_MIB = 256, 1 / 64
+BUDGET_MIB = 32
 
 
 @pytest.fixture(scope="module")
@@ -57,43 +57,36 @@ BEGINNINGS = {
 }
 
 
+@pytest.fixture
+def small_member(closing):
+    return little_memory.limited(closing(harness.Member("small")), 4 * BUDGET_MIB).start().wait_ready()
+
+
 @pytest.mark.parametrize("kind", BEGINNINGS)
-def test_stalled_requests_are_dropped(member, closing, kind):
-    beginning, size = BEGINNINGS[kind]
-    slow = closing(rawhttp.Wire(member.address))
+def test_stalled_requests_are_dropped(small_member, closing, kind):
+    member, (beginning, size) = small_member, BEGINNINGS[kind]
+    slow = closing(rawhttp.Wire(member.address, 60))
     slow.send(post("/v2/keys/slow", 100_006) + b"value=")
-    wires = [closing(rawhttp.Wire(member.address)) for _ in range(int((HELD_MIB + 24) / size))]
-    for wire in wires:
-        wire.send(beginning + b"x" * int(size * MIB))
-        if kind == "WebSocket":
-            assert wire.head().status == 101
-    sockets = [wire.socket for wire in wires]
-    harness.eventually(
-        lambda: (len(wires) - len(select.select(sockets, [], [], 0)[0])) * (size - FREE_MIB) <= HELD_MIB,
-        20, "less held memory")
+    wires = [closing(rawhttp.Wire(member.address, 60)) for _ in range(int(BUDGET_MIB / size))]
+    with concurrent.futures.ThreadPoolExecutor(len(wires)) as threads:
+        for wire in wires:
+            threads.submit(wire.send, beginning + b"x" * int(size * MIB))
     slow.send(b"x" * 100_000)
     assert slow.response().status == 201
     slow.send(post("/v2/keys/slow", 6 + MIB) + b"value=" + b"x" * MIB)
     assert slow.response().status == 201
-    harness.eventually(lambda: "dropped unfinished requests" in member.log(), 20, "a warning")
+    assert little_memory.metric(member) < 2 * BUDGET_MIB * MIB
+    harness.eventually(lambda: "evicted client connections" in member.log(), 20, "a warning")
 
 
-def test_stalled_calls_are_reset_beside_a_watch(member, closing):
-    with v3_wire.Connection(member.address) as wire, Client(member.client) as client:
-        wire.headers(1, v3_wire.grpc_headers("/etcdserverpb.Watch/Watch"))
-        wire.data(1, v3_wire.message(b"\x0a\x03\x0a\x01w"), end=False)
-        numbers = range(3, 83, 2)
-        for number in numbers:
+def test_stalled_calls_give_way(small_member):
+    with v3_wire.Connection(small_member.address) as wire, Client(small_member.client) as client:
+        for number in range(1, 2 * BUDGET_MIB, 2):
             wire.headers(number, v3_wire.grpc_headers("/etcdserverpb.KV/Put"))
-            wire.data(number, v3_wire.message(bytes(MIB + 1))[:-1], end=False)
+            wire.data(number, v3_wire.message(bytes(MIB))[:60_000], end=False)
         assert wire.alive()
-        for _ in range((HELD_MIB + 24) // 4):
-            closing(rawhttp.Wire(member.address)).send(BEGINNINGS["form"][0] + b"x" * (4 * MIB))
-        # REFUSED_STREAM
-        assert all(wire.finish(number, 20).reset == 7 for number in numbers)
-        client.put("w", "1")
-        harness.eventually(lambda: wire.read(0.1) and len(wire.streams[1].messages()) == 2,
-                           20, "the event")
+        assert client.call("Put", key="large", value=bytes(MIB), timeout=60).ok
+        assert not wire.alive()
 
 
 @pytest.mark.parametrize("path", ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive",

@@ -1,5 +1,5 @@
 """A minimal WebSocket client (RFC 6455). It can send frames that the protocol forbids, and returns
-the responses frame by frame."""
+the responses message by message."""
 
 import base64
 import random
@@ -71,19 +71,28 @@ class WebSocket:
             payload = bytes(byte ^ key[place % 4] for place, byte in enumerate(payload))
         self.socket.sendall(head + payload)
 
+    def _frame(self):
+        first, second = self._take(2)
+        assert first & 0x70 == 0 and second & 0x80 == 0, "not a frame from a server"
+        length = second & 127
+        if length == 126:
+            length = struct.unpack(">H", self._take(2))[0]
+        elif length == 127:
+            length = struct.unpack(">Q", self._take(8))[0]
+        return first, self._take(length)
+
     def next(self, timeout=TIMEOUT):
-        """Returns the next frame as (opcode, payload), ENDED at the end of the connection, or
+        """Returns the next message as (opcode, payload), ENDED at the end of the connection, or
         `None` after a timeout."""
         self.socket.settimeout(timeout)
         try:
-            first, second = self._take(2)
-            assert first & 0xF0 == 0x80 and second & 0x80 == 0, "not a complete message from a server"
-            length = second & 127
-            if length == 126:
-                length = struct.unpack(">H", self._take(2))[0]
-            elif length == 127:
-                length = struct.unpack(">Q", self._take(8))[0]
-            return first & 15, self._take(length)
+            first, payload = self._frame()
+            opcode = first & 15
+            while not first & 0x80:
+                first, more = self._frame()
+                assert first & 15 == 0, "not a continuation"
+                payload += more
+            return opcode, payload
         except (EOFError, ConnectionResetError):
             return ENDED
         except TimeoutError:

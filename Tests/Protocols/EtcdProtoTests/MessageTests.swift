@@ -330,7 +330,7 @@ struct KeyValueListTests {
                 encoded(DeleteRangeResponse(prevKVs: list))
                     == encoded(DeleteRangeResponse(prevKVs: expected)))
             let limit = Int.random(in: 1...1_000, using: &random)
-            var reader = KeyValueList.Reader(list)
+            var reader = KeyValueList.Reader(list, field: 2)
             var output: [UInt8] = []
             while !reader.isAtEnd {
                 let before = output.count

@@ -328,7 +328,7 @@ struct WatchWorkload {
         return (0..<events.count).map { position in
             .events(
                 id: id, revision: revision, mayFragment: mayFragment,
-                EncodedEvents(events[position]))
+                EncodedEvents([events[position]]))
         }
     }
 

@@ -162,6 +162,7 @@ struct CompactionTests {
         var seen: [String] = []
         let covered = fixture.reader.events(from: 4, through: 7, maxRevisions: 3) {
             seen.append("\($0.key.text) \($0.modRevision) \($0.isDelete)")
+            return true
         }
         #expect(seen == ["a 4 true", "b 5 false", "b 6 false"])
         #expect(covered == 6)

@@ -294,7 +294,11 @@ struct HashTests {
             #expect(fields.key.upperBound <= bytes.count)
             #expect(fields.value.upperBound <= bytes.count)
             guard let decoded else { continue }
-            #expect(KeyValue(Bytes(bytes), fields) == decoded)
+            let found = KeyValue(
+                key: Bytes(bytes)[fields.key], createRevision: fields.createRevision,
+                modRevision: fields.modRevision, version: fields.version,
+                value: Bytes(bytes)[fields.value], lease: fields.lease)
+            #expect(found == decoded)
         }
     }
 

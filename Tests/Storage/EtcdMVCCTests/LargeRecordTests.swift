@@ -82,7 +82,7 @@ struct LargeRecordTests {
     func history() throws {
         let store = try open()
         try fill(store)
-        _ = store.reader.events(from: 1, through: .max, maxRevisions: .max) { _ in }
+        _ = store.reader.events(from: 1, through: .max, maxRevisions: .max) { _ in true }
         #expect(try requestedValues() == Self.keys)
     }
 

@@ -258,7 +258,7 @@ private struct StoreModelRun {
         let added = model.records.filter { $0.revision.main > before }
         #expect(events.map(\.key) == added.map(\.key))
         #expect(events.map(\.isDelete) == added.map(\.isTombstone))
-        #expect(events.map(\.record) == added.map(\.value))
+        #expect(events.map(\.record.bytes) == added.map(\.value))
         #expect(events.map(\.modRevision) == added.map(\.revision.main))
         #expect(events.map(\.sub) == added.map(\.revision.sub))
         #expect(fixture.store.takeEvents().isEmpty)
@@ -308,7 +308,10 @@ private struct StoreModelRun {
         var events: [StoreEvent] = []
         let covered = fixture.reader.events(
             from: from, through: Int64.max, maxRevisions: most
-        ) { events.append($0) }
+        ) {
+            events.append($0)
+            return true
+        }
         let wanted = model.records.filter { $0.revision.main >= from }
         let mains = Set(wanted.map(\.revision.main)).sorted()
         let last = mains.count > most ? mains[most - 1] : model.revision
@@ -316,13 +319,13 @@ private struct StoreModelRun {
         let expected = wanted.filter { $0.revision.main <= last }
         if !fixture.store.hasCompaction {
             #expect(events.map(\.key) == expected.map(\.key))
-            #expect(events.map(\.record) == expected.map(\.value))
+            #expect(events.map(\.record.bytes) == expected.map(\.value))
         }
         for event in events {
             let previous = fixture.reader.previousValue(of: event.key, before: event.modRevision)
             let main = event.modRevision - 1
             let kv = main < max(model.compacted, 0) ? nil : model.states[Int(main)][event.key]
-            #expect(try previous.map { try KeyValue(decoding: $0) } == kv)
+            #expect(try previous.map { try KeyValue(decoding: $0.bytes) } == kv)
         }
     }
 

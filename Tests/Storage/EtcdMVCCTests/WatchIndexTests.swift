@@ -142,7 +142,8 @@ struct WatchIndexTests {
             let events = (0..<random.below(9)).map { position in
                 let key = Self.key(&random)
                 return StoreEvent(
-                    isDelete: false, key: key, record: key, modRevision: 1, sub: Int64(position),
+                    isDelete: false, key: key, record: .heap(key), modRevision: 1,
+                    sub: Int64(position),
                     createRevision: 1)
             }
             var found: [Int32: [Int32]] = [:]
@@ -190,7 +191,9 @@ struct NumberTableTests {
 @Suite("Encoded watch events", .oneAtATime)
 struct EncodedEventsTests {
     private func frames(_ sizes: [Int]) -> EncodedEvents {
-        EncodedEvents(sizes.map { Bytes([UInt8](repeating: 1, count: $0)) })
+        // An event adds four bytes to its record, so the sizes are in units of five bytes.
+        let records = sizes.map { Bytes([UInt8](repeating: 1, count: 5 * $0 - 4)) }
+        return EncodedEvents(records.map { EncodedEvent(isDelete: false, kv: .heap($0)) })
     }
 
     @Test("encoded events decode to the same events")
@@ -200,14 +203,14 @@ struct EncodedEventsTests {
             history.write([(Bytes("a"), Bytes("1"))])
             + history.write([(Bytes("a"), Bytes("2")), (Bytes("b"), Bytes(""))])
             + history.write([(Bytes("a"), nil)])
-        let encoded = EncodedEvents(events.map { $0.frame() })
+        let encoded = EncodedEvents(events.map { $0.encoded() })
         #expect(encoded.count == 4)
-        #expect(encoded.byteCount == (0..<4).reduce(0) { $0 + encoded[$1].count })
+        #expect(encoded.byteCount == (0..<4).reduce(0) { $0 + encoded[$1].byteCount })
         #expect(encoded.decoded.map(\.text) == ["a=1#2", "a=2#3", "b=#3", "-a#4"])
         #expect(encoded.decoded.map(\.kv?.version) == [1, 2, 1, 0])
         #expect(encoded.decoded.map(\.prevKV) == [nil, nil, nil, nil])
         let previous = history.previousValue(of: Bytes("a"), before: 4)
-        let withPrevious = EncodedEvents(events[3].frame(previous: previous))
+        let withPrevious = EncodedEvents([events[3].encoded(previous: previous)])
         #expect(withPrevious.decoded.map(\.text) == ["-a#4<2#3"])
     }
 
@@ -230,7 +233,7 @@ struct EncodedEventsTests {
         fixture.write([(Bytes("a"), Bytes("3")), (Bytes("b"), Bytes("1"))])
         let several = (1...4).map { fixture.encoded(UInt64($0)) }
         #expect(several[0] === several[1])
-        #expect(several[3]?[0] == several[2]?[0])
+        #expect(several[3]?.decoded.first == several[2]?.decoded.first)
         #expect(several.map { $0?.count } == [1, 1, 1, 2])
         #expect(fixture.history.previousReads == 2)
     }
@@ -262,7 +265,7 @@ struct EncodedEventsTests {
             ([10], 10, [0..<1]),
         ])
     func fragments(sizes: [Int], limit: Int, expected: [Range<Int>]) {
-        #expect(frames(sizes).fragments(below: limit) == expected)
+        #expect(frames(sizes).fragments(below: 5 * limit) == expected)
     }
 }
 

@@ -71,13 +71,13 @@ struct WatchOutboxTests {
         fixture.hub.open(open)
         open.requestPosted(bytes: half)
         ended?.requestPosted(bytes: half)
-        #expect(memory.isExceeded(.requests))
+        #expect(memory.executesTooMuch)
         fixture.hub.received(from: 7, bytes: half)
-        #expect(!memory.isExceeded(.requests))
+        #expect(!memory.executesTooMuch)
         open.requestPosted(bytes: half)
-        #expect(memory.isExceeded(.requests))
+        #expect(memory.executesTooMuch)
         ended = nil
-        #expect(!memory.isExceeded(.requests))
+        #expect(!memory.executesTooMuch)
     }
 
     @Test("bytes are limited as well, but a single delivery can have any size")
@@ -125,25 +125,25 @@ struct WatchOutboxTests {
         #expect(fixture.take(1).map(\.byteCount).map { $0 > 1_000 } == [false, true])
     }
 
-    @Test("streams of a client with too many events read them from history, except small streams")
+    @Test("while memory is scarce, streams read their events from the history, except small ones")
     func share() {
-        let memory = ClientMemory(client: "a")
-        let fixture = WatchFixture()
+        let memory = ClientMemory(client: "a", budget: MemoryBudget(limit: 1 << 20))
+        let fixture = WatchFixture(WatchHub.Settings(budget: memory.budget))
         for stream: UInt64 in 1...2 {
             fixture.open(stream, memory: memory)
             fixture.create(stream, .init(stream == 1 ? "a" : "b"))
             _ = fixture.take(stream)
         }
-        // Another stream of the client has nearly all of its share.
-        memory.add(Limits.clientEventBytesMax - 1_000, .events)
+        // Other clients have nearly a quarter of the budget.
+        memory.budget.add(200_000, .events)
         fixture.put("a", String(repeating: "x", count: 100_000))
-        #expect(memory.isExceeded(.events))
+        #expect(memory.budget.isScarce(.events))
         fixture.put("a", "1")
         fixture.put("b", "1")
         #expect(fixture.hub.counts.slowWatchers == 1)
         #expect(fixture.lines(2) == ["events 0 @4: b=1#4"])
         #expect(fixture.take(1).map(\.eventCount) == [1])
-        #expect(!memory.isExceeded(.events))
+        #expect(!memory.budget.isScarce(.events))
         fixture.settle()
         #expect(fixture.lines(1) == ["events 0 @4: a=1#3"])
         #expect(fixture.hub.counts.slowWatchers == 0)

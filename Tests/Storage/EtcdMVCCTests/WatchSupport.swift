@@ -36,7 +36,7 @@ final class PlainHistory: WatchHistory {
                 value: value ?? .empty)
             let event = StoreEvent(
                 isDelete: value == nil, key: key,
-                record: Bytes(encoded(value == nil ? KeyValue(key: key) : kv)),
+                record: .heap(Bytes(encoded(value == nil ? KeyValue(key: key) : kv))),
                 modRevision: revision, sub: Int64(events.count),
                 createRevision: kv.createRevision)
             present[key] = value == nil ? nil : kv
@@ -50,7 +50,7 @@ final class PlainHistory: WatchHistory {
     func compact(at revision: Int64) { compactRevision = max(compactRevision, revision) }
 
     func events(
-        from: Int64, through: Int64, maxRevisions: Int, _ body: (StoreEvent) -> Void
+        from: Int64, through: Int64, maxRevisions: Int, _ body: (StoreEvent) -> Bool
     ) -> Int64 {
         precondition(from >= compactRevision, "read of compacted history")
         precondition(from <= through && through <= currentRevision && maxRevisions > 0)
@@ -63,13 +63,13 @@ final class PlainHistory: WatchHistory {
             if changes[middle].event.modRevision < from { low = middle + 1 } else { high = middle }
         }
         while low < changes.count, changes[low].event.modRevision <= last {
-            body(changes[low].event)
+            guard body(changes[low].event) else { return changes[low].event.modRevision }
             low += 1
         }
         return last
     }
 
-    func previousValue(of key: Bytes, before revision: Int64) -> Bytes? {
+    func previousValue(of key: Bytes, before revision: Int64) -> StoredBytes? {
         previousReads += 1
         if revision - 1 < compactRevision { return nil }
         let change = changes.last { $0.event.key == key && $0.event.modRevision < revision }

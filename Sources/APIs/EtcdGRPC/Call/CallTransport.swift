@@ -22,6 +22,8 @@ package protocol CallTransport: AnyObject {
     func send<Message: ProtobufMessage>(
         _ type: Message.Type, size: Int, _ write: (inout [UInt8]) -> Void
     ) throws(GRPCStatus)
+    /// Sends a long watch response. Its events are copied only as the client receives them.
+    func send(_ response: EventsResponse) throws(GRPCStatus)
     func finish()
     func fail(_ status: GRPCStatus)
     /// Announces that the call fails because its request cannot be decoded. Ignored by default.
@@ -31,14 +33,22 @@ package protocol CallTransport: AnyObject {
     /// client. For calls with a stream of requests.
     func holdRequests()
     func resumeRequests()
-    /// Counts the call's request against the client's memory limit for waiting calls from now on.
-    /// Returns false if that would exceed the limit. The default implementation returns true.
-    func beginWaiting() -> Bool
+    /// Announces that the call may wait indefinitely, so that its request must not hold back other
+    /// requests. Ignored by default.
+    func beginWaiting()
 }
 
 extension CallTransport {
     package func noteMalformedRequest() {}
-    package func beginWaiting() -> Bool { true }
+    package func beginWaiting() {}
+}
+
+extension ClientMemory {
+    /// Returns whether a response of this size is sent in parts, instead of being copied at once.
+    func isLongResponse(bytes: Int) -> Bool {
+        bytes > Limits.shortResponseBytesMax
+            || bytes > Limits.copiedResponseBytesMax && budget.isScarce(.responses)
+    }
 }
 
 /// Receives notifications from the transport of a call.
@@ -53,6 +63,13 @@ package protocol CallTransportDelegate: AnyObject {
 package enum RequestPayload: Sendable {
     case protobuf(Bytes)
     indirect case json(GatewayJSON)
+
+    var byteCount: Int {
+        switch self {
+        case .protobuf(let bytes): bytes.count
+        case .json(let json): json.byteCount
+        }
+    }
 }
 
 /// Receives the requests of a streaming call, in order of arrival, on the call's event loop.

@@ -5,6 +5,7 @@ import EtcdNet
 package import EtcdProto
 import EtcdRequestDispatch
 import Protobuf
+import RuntimeCore
 
 /// The name of a method and the function that serves its calls.
 package struct MethodDescriptor: Sendable {
@@ -96,7 +97,14 @@ package struct MethodDescriptor: Sendable {
         _ service: String, _ name: String, _ kind: Kind, _ gateway: [String?],
         _ body: @escaping @Sendable (Request, ServerCall<Response>) -> Void
     ) -> MethodDescriptor {
-        MethodDescriptor(
+        @Sendable func serve(
+            _ request: Request, _ call: ServerCall<Response>, _ gate: PermissionGate?,
+            _ decision: PermissionGate.Decision?
+        ) {
+            guard let gate, let decision, decision.needsBarrier else { return body(request, call) }
+            gate.confirm(decision, request, call) { body(request, call) }
+        }
+        return MethodDescriptor(
             service, name, kind, gateway,
             .single { payload, incoming throws(GRPCStatus) in
                 let request: Request
@@ -115,10 +123,15 @@ package struct MethodDescriptor: Sendable {
                 call.log(request)
                 incoming.trace?.request = request
                 if kind == .unary { call.request = (payload, Request.self) }
-                guard let gate, let decision, decision.needsBarrier else {
-                    return body(request, call)
+                let bytes = Limits.executionCopies * payload.byteCount
+                guard bytes > MemoryBudget.smallBytes else {
+                    return serve(request, call, gate, decision)
                 }
-                gate.confirm(decision, request, call) { body(request, call) }
+                call.count(decoded: request, from: payload)
+                let hasMemory = call.reserve(bytes, .execution) {
+                    serve(request, call, gate, gate?.decide(request, call.context))
+                }
+                if hasMemory { serve(request, call, gate, decision) }
             })
     }
 }

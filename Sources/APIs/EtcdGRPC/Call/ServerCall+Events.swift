@@ -7,7 +7,7 @@ import RuntimeCore
 /// The encoded header of a watch response, with its protobuf tag and length. It is cached, because
 /// all watchers of one change receive the same header. Use on one event loop only.
 package final class EncodedHeader {
-    private var header: ResponseHeader?
+    fileprivate private(set) var header: ResponseHeader?
     fileprivate private(set) var bytes: [UInt8] = []
 
     package init() {}
@@ -28,6 +28,7 @@ extension ServerCall where Response == WatchResponse {
     private static var surroundingBytes: Int { 128 }
 
     /// Sends events without building a message, so that their shared bytes are copied only once.
+    /// Those of a long response stay shared until the client can receive them.
     ///
     /// - Parameter fragmentBytes: if set, a longer response is divided between events.
     package func send(
@@ -50,7 +51,13 @@ extension ServerCall where Response == WatchResponse {
         if isFragment { size += ProtobufSize.field(7, 1) }
         size +=
             portion.count == events.count
-            ? events.byteCount : portion.reduce(0) { $0 + events[$1].count }
+            ? events.byteCount : portion.reduce(0) { $0 + events[$1].byteCount }
+        guard events.byteCount <= Limits.copiedResponseBytesMax else {
+            var fields = WatchResponse(header: header.header, watchID: id)
+            fields.fragment = isFragment
+            return send(
+                EventsResponse(fields: fields, events: events, portion: portion, size: size))
+        }
         send(size: size) { output in
             output += header.bytes
             if id != 0 { output.appendField(2, signed: id) }

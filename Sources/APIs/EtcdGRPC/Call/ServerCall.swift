@@ -43,6 +43,10 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     /// What the call waits for; at most one of the two.
     var pendingReply: PendingReply?
     var pendingRead: ReadAfterBarrier?
+    /// The memory for the current step of the call, until it sends a response.
+    var reservation: MemoryReservation?
+    /// The memory of the decoded form of a large request.
+    var decodedRequest: MemoryCharge?
     /// Whether the call has ended with UNAVAILABLE, which tells its client to retry it.
     private(set) var invitesRetry = false
     private var deadline: UInt64?
@@ -96,13 +100,23 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         if let messages = endpoint.interceptor.messages {
             var bytes: [UInt8] = []
             write(&bytes)
-            if let message = try? Response(decoding: Bytes(bytes)) {
-                messages.sent(message, of: endpoint.method, to: remoteAddress)
-            }
+            log(encoded: bytes, to: messages)
         }
         send { () throws(GRPCStatus) in
             try transport.send(Response.self, size: size, write)
         }
+    }
+
+    func send(_ response: EventsResponse) {
+        if let messages = endpoint.interceptor.messages {
+            log(encoded: response.encoded(), to: messages)
+        }
+        send { () throws(GRPCStatus) in try transport.send(response) }
+    }
+
+    private func log(encoded bytes: [UInt8], to messages: MessageLog) {
+        guard let message = try? Response(decoding: Bytes(bytes)) else { return }
+        messages.sent(message, of: endpoint.method, to: remoteAddress)
     }
 
     func log(_ request: some ProtobufMessage) {
@@ -113,6 +127,10 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
 
     private func send(_ body: () throws(GRPCStatus) -> Void) {
         guard !isFinished else { return }
+        reservation.take().handOver { transmit(body) }
+    }
+
+    private func transmit(_ body: () throws(GRPCStatus) -> Void) {
         do throws(GRPCStatus) {
             try body()
             endpoint.counters.messageSent()
@@ -186,17 +204,13 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
 
     /// Marks a call that does not end by itself, such as a watch. Such a call fails when the member
     /// stops, so that it does not delay the shutdown. Its request no longer holds back further
-    /// requests of its client. Instead it counts against the connection's memory limit for waiting
-    /// calls, and the call fails with UNAVAILABLE if that limit is exceeded.
+    /// requests of its client.
     package func lastsUntilStop() {
         guard !isFinished, !isEndless else { return }
         isEndless = true
         dispatcher.add(self)
-        if transport.beginWaiting() { return }
-        // The call ends later, because the service may not have set `onClose` yet.
-        eventLoop.assumeIsolated().execute {
-            self.interrupt(GRPCStatus(.unavailable, ServerError.tooManyRequests.text))
-        }
+        reservation = nil
+        transport.beginWaiting()
     }
 
     package func memberStops() { interrupt(.memberStops) }
@@ -266,6 +280,8 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         leaderLossMonitor?.remove(self)
         if isEndless { dispatcher.remove(self) }
         slot = nil
+        decodedRequest = nil
+        reservation = nil
         onClose = nil
         onWritable = nil
         return true

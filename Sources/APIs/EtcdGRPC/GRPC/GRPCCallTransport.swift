@@ -55,7 +55,8 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
         if flags != 0 {
             // Flow control cannot limit compressed messages: the bytes of one window may inflate to
             // a thousand times their size.
-            if metadata.connection.memory.isExceeded(.requests) {
+            let memory = metadata.connection.memory
+            if memory.executesTooMuch || memory.budget.isOverdrawn {
                 return interrupt(GRPCStatus(.unavailable, "etcdserver: too many requests"))
             }
             do throws(GRPCStatus) {
@@ -134,10 +135,8 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
 
     func send<Message: ProtobufMessage>(_ message: Message) throws(GRPCStatus) {
         let size = message.measure()
-        if size > Limits.shortResponseBytesMax, let background = endpoint.interceptor.background {
-            try GRPCStatus.check(responseBytes: size)
-            stream?.send(size: size, LongResponse.parts(of: message, size: size), on: background)
-            traffic.messageSent(bytes: size)
+        if metadata.connection.memory.isLongResponse(bytes: size) {
+            try sendInParts(size: size) { $0.write(message) }
         } else {
             try send(Message.self, size: size) { message.encode(into: &$0, size: size) }
         }
@@ -149,6 +148,21 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
         guard let stream, stream.isOpen else { return }
         try GRPCStatus.check(responseBytes: size)
         stream.send(size: size, write)
+        traffic.messageSent(bytes: size)
+    }
+
+    func send(_ response: EventsResponse) throws(GRPCStatus) {
+        try sendInParts(size: response.size) { $0.write(response) }
+    }
+
+    private func sendInParts(size: Int, _ write: (inout ResponseWriter) -> Void) throws(GRPCStatus)
+    {
+        try GRPCStatus.check(responseBytes: size)
+        var writer = ResponseWriter(.protobuf)
+        write(&writer)
+        let parts = ResponseParts(writer)
+        // Pages of the database may have to be read from the disk.
+        stream?.send(size: size, parts, on: parts.isInPlace ? endpoint.interceptor.background : nil)
         traffic.messageSent(bytes: size)
     }
 
@@ -166,7 +180,7 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
 
     func holdRequests() { stream?.holdInput() }
     func resumeRequests() { stream?.resumeInput() }
-    func beginWaiting() -> Bool { stream?.beginWaiting() ?? true }
+    func beginWaiting() { stream?.beginWaiting() }
 
     /// Breaks the reference cycles between stream, call and service.
     private func release() {

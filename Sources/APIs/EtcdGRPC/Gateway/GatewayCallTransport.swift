@@ -14,13 +14,16 @@ final class GatewayCallTransport: CallTransport {
     private var responder: (any HTTPResponder)?
     private let isStreaming: Bool
     let responses: GatewayResponse
+    private let memory: ClientMemory
     /// Encodes long responses; `nil` to encode them on the event loop.
     private let background: (any BackgroundPool)?
     private var hasStarted = false
     /// The encoded response of a unary call.
     private var response: ByteBuffer?
-    /// A response is being encoded in the background.
-    private var isEncoding = false
+    /// The unsent output, while a response is being sent in parts.
+    private var longOutput: LongOutput?
+    /// Whether the response ends after `longOutput`.
+    private var isEnding = false
     /// False if etcd's gateway would reject the call itself, before it opens a gRPC stream. Such an
     /// error has the format of a unary call's error.
     var reachesService = true
@@ -32,14 +35,15 @@ final class GatewayCallTransport: CallTransport {
 
     init(
         responder: any HTTPResponder, isStreaming: Bool, responses: GatewayResponse,
-        background: (any BackgroundPool)?
+        memory: ClientMemory, background: (any BackgroundPool)?
     ) {
+        self.memory = memory
         self.responder = responder
         self.background = background
         self.isStreaming = isStreaming
         self.responses = responses
         responder.onClose = { self.abandon() }
-        responder.onWritable = { self.client?.transportBecameWritable() }
+        responder.onWritable = { self.sendParts() }
     }
 
     /// The audit record of the HTTP request. It represents the call until the call has started.
@@ -54,60 +58,72 @@ final class GatewayCallTransport: CallTransport {
 
     // MARK: CallTransport
 
-    var isOpen: Bool { responder?.isOpen ?? false }
-    var isWritable: Bool { responder?.isWritable ?? false }
+    var isOpen: Bool { !isEnding && responder?.isOpen == true }
+    var isWritable: Bool { longOutput == nil && responder?.isWritable == true }
 
     func send<Message: ProtobufMessage>(_ message: Message) throws(GRPCStatus) {
-        guard let responder else { return }
-        // Checks the protobuf size before writing any JSON. JSON may be several times as long, but
-        // has the same size limit: a `ByteBuffer` holds at most twice that limit, and one write
-        // through TLS exactly that limit.
+        guard isOpen else { return }
         let size = message.measure()
-        try GRPCStatus.check(responseBytes: size)
-        guard isStreaming else {
-            if let background, size > Limits.shortResponseBytesMax {
-                encode(message, on: background, responder.eventLoop)
-            } else if response == nil {
-                response = try Self.encoded(message)
-            }
-            return
+        if memory.isLongResponse(bytes: size) {
+            return try sendInParts(size: size) { $0.write(message) }
         }
-        var line = Array("{\"result\":".utf8)
-        message.writeJSON(into: &line)
-        line += [UInt8(ascii: "}"), UInt8(ascii: "\n")]
-        try GRPCStatus.check(responseBytes: line.count)
-        if !hasStarted {
-            hasStarted = true
-            responder.start(status: 200, headers: GatewayResponse.successHeaders)
-        }
-        responder.write(ByteBuffer(bytes: line))
-    }
-
-    private static func encoded(_ message: some ProtobufMessage) throws(GRPCStatus) -> ByteBuffer {
-        var json: [UInt8] = []
+        var json = isStreaming ? Array("{\"result\":".utf8) : []
         message.writeJSON(into: &json)
-        try GRPCStatus.check(responseBytes: json.count)
-        return ByteBuffer(bytes: json)
-    }
-
-    private func encode(
-        _ message: some ProtobufMessage, on background: any BackgroundPool, _ loop: any EventLoop
-    ) {
-        isEncoding = true
-        let box = NIOLoopBound(self, eventLoop: loop)
-        background.submit {
-            let result = Result { () throws(GRPCStatus) in try Self.encoded(message) }
-            loop.execute { box.value.finish(result) }
+        if isStreaming {
+            json += "}\n".utf8
+            write(json)
+        } else if response == nil {
+            response = ByteBuffer(bytes: json)
         }
     }
 
-    private func finish(_ result: Result<ByteBuffer, GRPCStatus>) {
-        isEncoding = false
-        switch result {
-        case .success(let json):
-            response = json
-            finish()
-        case .failure(let status): fail(status)
+    func send(_ response: EventsResponse) throws(GRPCStatus) {
+        try sendInParts(size: response.size) { $0.write(response) }
+    }
+
+    private func sendInParts(size: Int, _ write: (inout ResponseWriter) -> Void) throws(GRPCStatus)
+    {
+        try GRPCStatus.check(responseBytes: size)
+        start()
+        guard isOpen, let loop = responder?.eventLoop else { return }
+        var writer = ResponseWriter(.json)
+        if isStreaming { writer.write(json: "{\"result\":") }
+        write(&writer)
+        if isStreaming { writer.write(json: "}\n") }
+        longOutput =
+            longOutput ?? LongOutput(for: memory, on: loop) { [weak self] in self?.sendParts() }
+        longOutput?.append(ResponseParts(writer), on: background)
+        // The service must not be told that it can write while it is writing.
+        if background == nil { loop.assumeIsolated().execute { self.sendParts() } }
+    }
+
+    /// Sends what the client accepts of `longOutput`, and then lets the call continue.
+    private func sendParts() {
+        while let responder, responder.isWritable, let part = longOutput?.take() {
+            responder.write(ByteBuffer(bytes: part))
+        }
+        if longOutput?.isComplete == false { return }
+        longOutput = nil
+        if isEnding { finish() } else if isWritable { client?.transportBecameWritable() }
+    }
+
+    /// Begins a successful response whose length is not known, unless it has begun.
+    private func start() {
+        guard !hasStarted else { return }
+        hasStarted = true
+        if isStreaming {
+            responder?.start(status: 200, headers: GatewayResponse.successHeaders)
+        } else {
+            responder?.startFinite(status: 200, headers: GatewayResponse.successHeaders)
+        }
+    }
+
+    private func write(_ bytes: [UInt8]) {
+        start()
+        if let longOutput {
+            longOutput.append(bytes)
+        } else {
+            responder?.write(ByteBuffer(bytes: bytes))
         }
     }
 
@@ -129,10 +145,11 @@ final class GatewayCallTransport: CallTransport {
     }
 
     func finish() {
-        guard let responder, !isEncoding else { return }
+        isEnding = true
+        guard let responder, longOutput == nil else { return }
         let response = response
         release()
-        if isStreaming {
+        if isStreaming || hasStarted {
             if !hasStarted { responder.start(status: 200, headers: GatewayResponse.otherHeaders) }
             responder.finish()
         } else {
@@ -143,12 +160,13 @@ final class GatewayCallTransport: CallTransport {
     }
 
     func fail(_ status: GRPCStatus) {
-        guard let responder else { return }
-        release()
+        guard let responder, !isEnding else { return }
         if hasStarted {
-            responder.write(responses.finalPart(status))
-            responder.finish()
-        } else if isStreaming, reachesService {
+            write(Array(responses.finalPart(status).readableBytesView))
+            return finish()
+        }
+        release()
+        if isStreaming, reachesService {
             responses.failStream(status, responder)
         } else {
             responses.fail(status, responder)
@@ -157,6 +175,7 @@ final class GatewayCallTransport: CallTransport {
 
     func noteMalformedRequest() { reachesService = false }
 
+    func beginWaiting() { responder?.beginWaiting() }
     func holdRequests() { requests?.hold() }
     func resumeRequests() { requests?.resume() }
 
@@ -167,6 +186,7 @@ final class GatewayCallTransport: CallTransport {
         responder = nil
         client = nil
         response = nil
+        longOutput = nil
         requests?.stop()
         requests = nil
         let onEnd = onEnd

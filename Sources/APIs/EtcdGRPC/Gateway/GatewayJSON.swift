@@ -12,9 +12,12 @@ package struct GatewayJSON: Sendable {
     private let value: JSONValue
     /// The text of `value`; `nil` for the rules before etcd 3.6, whose errors name no positions.
     private let text: Bytes?
+    /// The length of the text.
+    let byteCount: Int
 
     private init(_ value: JSONValue, _ text: Bytes, isFirstGeneration: Bool) {
         self.value = value
+        byteCount = text.count
         self.text = isFirstGeneration ? nil : text
     }
 
@@ -47,6 +50,21 @@ package struct GatewayJSON: Sendable {
             }
         }
         return try scanner.feedEnd() ? bytes : Bytes("{}")
+    }
+
+    /// The memory of the parsed arrays and objects.
+    var memoryBytes: Int { Self.memoryBytes(of: value) }
+
+    private static func memoryBytes(of value: JSONValue) -> Int {
+        switch value {
+        case .array(let elements):
+            elements.reduce(0) { $0 + MemoryLayout<JSONValue>.stride + memoryBytes(of: $1) }
+        case .object(let members):
+            members.reduce(0) {
+                $0 + MemoryLayout<JSONValue.Member>.stride + memoryBytes(of: $1.value)
+            }
+        case .null, .bool, .number, .string: 0
+        }
     }
 
     func decoded<Message: ProtobufMessage>() throws(ProtobufJSONError) -> Message {

@@ -13,6 +13,10 @@ import struct NIOHTTP1.HTTPHeaders
 /// etcd does. Confined to its event loop.
 final class GatewaySocket: HTTPResponder, HTTPBodySink, AuditedResponder {
     private let writer: any WebSocketWriter
+    /// The unsent part of a line whose end has not been written. It is empty after a fragment.
+    private var line: ByteBuffer?
+    /// The start of a line is held up to this size, so that short messages are not fragmented.
+    private static let heldBytesMax = 4 << 10
     /// Receives the client's messages; `nil` while no call accepts requests.
     var requests: GatewayRequests?
 
@@ -42,26 +46,47 @@ final class GatewaySocket: HTTPResponder, HTTPBodySink, AuditedResponder {
 
     func respond(status: Int, headers: HTTPHeaders, body: ByteBuffer) {
         audit?.note(status: status)
-        write(body)
+        write(body, isLast: true)
         finish()
     }
 
     func start(status: Int, headers: HTTPHeaders) {}
 
-    /// Sends each line of `part` as one message. `part` must consist of whole lines, but the last
-    /// newline may be missing.
-    func write(_ part: ByteBuffer) {
+    /// Sends each line as one message. A line that spans several parts is sent in fragments.
+    func write(_ part: ByteBuffer) { write(part, isLast: false) }
+
+    /// - Parameter isLast: whether the end of `part` ends a line, even without a newline.
+    private func write(_ part: ByteBuffer, isLast: Bool) {
         var rest = part
         while rest.readableBytes > 0 {
             let end = rest.readableBytesView.firstIndex(of: UInt8(ascii: "\n"))
             let length = end.map { $0 - rest.readerIndex } ?? rest.readableBytes
-            let line = rest.readSlice(length: length)
-            if end != nil { rest.moveReaderIndex(forwardBy: 1) }
-            if let line, line.readableBytes > 0 { writer.send(text: line) }
+            if let text = rest.readSlice(length: length), length > 0 {
+                if line?.readableBytes ?? 0 == 0 {
+                    line = text
+                } else {
+                    line?.writeImmutableBuffer(text)
+                }
+            }
+            if end == nil { break }
+            rest.moveReaderIndex(forwardBy: 1)
+            endLine()
         }
+        guard !isLast, let start = line, start.readableBytes > Self.heldBytesMax else { return }
+        line = ByteBuffer()
+        writer.send(text: start, isFinal: false)
     }
 
-    func finish() { writer.finish() }
+    private func endLine() {
+        if let text = line.take() { writer.send(text: text, isFinal: true) }
+    }
+
+    func finish() {
+        endLine()
+        writer.finish()
+    }
+
+    func beginWaiting() { writer.beginWaiting() }
     func abort() { writer.abort() }
 
     // MARK: HTTPBodySink

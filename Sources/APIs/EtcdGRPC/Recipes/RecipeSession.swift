@@ -110,7 +110,8 @@ final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
     func watch(_ request: WatchCreateRequest, take: @escaping (RecipeWatch.RecipeEvent) -> Void) {
         stopWatching()
         call.lastsUntilStop()
-        switch RecipeWatch.start(request, handler: handler, dispatcher: call.dispatcher, take: take)
+        switch RecipeWatch.start(
+            request, handler: handler, dispatcher: call.dispatcher, memory: call.memory, take: take)
         {
         case .success(let watch):
             self.watch = watch

@@ -21,9 +21,12 @@ final class RecipeWatch: ReplyReceiver {
     }
 
     private let dispatcher: ReplyDispatcher
+    private let memory: ClientMemory
     private var token: UInt64 = 0
     private var handle: WatchStreamHandle?
-    private var waiting: ArraySlice<RecipeEvent> = []
+    /// The events of the current delivery that are still to be reported. They stay encoded, and so
+    /// shared with other watchers.
+    private var waiting: (events: EncodedEvents, positions: Range<Int>, pin: DatabasePin?)?
     /// Receives the events; `nil` once the watcher has ended.
     private var take: ((RecipeEvent) -> Void)?
     /// While true, no events are delivered.
@@ -31,20 +34,23 @@ final class RecipeWatch: ReplyReceiver {
         didSet { if !isHeld { drain() } }
     }
 
-    private init(dispatcher: ReplyDispatcher, take: @escaping (RecipeEvent) -> Void) {
+    private init(
+        dispatcher: ReplyDispatcher, memory: ClientMemory, take: @escaping (RecipeEvent) -> Void
+    ) {
         self.dispatcher = dispatcher
+        self.memory = memory
         self.take = take
     }
 
     /// Starts a watcher. `take` is never called before this returns.
     static func start(
         _ request: WatchCreateRequest, handler: RequestHandler, dispatcher: ReplyDispatcher,
-        take: @escaping (RecipeEvent) -> Void
+        memory: ClientMemory, take: @escaping (RecipeEvent) -> Void
     ) -> Result<RecipeWatch, ServerError> {
-        let watch = RecipeWatch(dispatcher: dispatcher, take: take)
+        let watch = RecipeWatch(dispatcher: dispatcher, memory: memory, take: take)
         watch.token = dispatcher.register(watch, timeoutMilliseconds: nil)
         switch handler.watches.openStream(
-            address: ReplyAddress(port: dispatcher, token: watch.token))
+            address: ReplyAddress(port: dispatcher, token: watch.token), memory: memory)
         {
         case .failure(let error):
             watch.stop()
@@ -62,7 +68,7 @@ final class RecipeWatch: ReplyReceiver {
     /// Stops the watcher. No events are delivered afterwards. Idempotent.
     func stop() {
         take = nil
-        waiting = []
+        waiting = nil
         dispatcher.cancel(token)
         handle?.close()
         handle = nil
@@ -84,32 +90,30 @@ final class RecipeWatch: ReplyReceiver {
 
     private func drain() {
         while !isHeld, let take {
-            if let event = waiting.popFirst() {
-                if case .event = event { take(event) } else { end(event) }
+            if let position = waiting?.positions.popFirst(), let events = waiting?.events {
+                var bytes: [UInt8] = []
+                events.append(position..<position + 1, to: &bytes)
+                do throws(ProtobufError) {
+                    take(.event(try WatchResponse(decoding: Bytes(bytes)).events[0]))
+                } catch {
+                    end(.ended("\(error)"))
+                }
                 continue
             }
+            waiting = nil
             guard let handle, let delivery = handle.outbox.take(max: 1).first else { return }
-            waiting = recipeEvents(of: delivery)[...]
             if handle.outbox.takeWantsDrainNotice(), !handle.drained() {
                 // Without this notification, the hub would never send the remaining events.
-                waiting.append(.ended(ServerError.tooManyRequests.text))
+                return end(.ended(ServerError.tooManyRequests.text))
             }
-        }
-    }
-
-    private func recipeEvents(of delivery: WatchDelivery) -> [RecipeEvent] {
-        switch delivery {
-        case .created, .progress: return []
-        case .cancelled(_, _, let compactRevision, let reason, _):
-            return [compactRevision > 0 ? .compacted : .ended(reason)]
-        case .events(_, _, _, let events):
-            var bytes: [UInt8] = []
-            bytes.reserveCapacity(events.byteCount)
-            events.append(0..<events.count, to: &bytes)
-            do throws(ProtobufError) {
-                return try WatchResponse(decoding: Bytes(bytes)).events.map { .event($0) }
-            } catch {
-                return [.ended("\(error)")]
+            switch delivery {
+            case .created, .progress: break
+            case .cancelled(_, _, let compactRevision, let reason, _):
+                end(compactRevision > 0 ? .compacted : .ended(reason))
+            case .events(_, _, _, let events):
+                waiting = (
+                    events, 0..<events.count, events.isInPlace ? DatabasePin(for: memory) : nil
+                )
             }
         }
     }

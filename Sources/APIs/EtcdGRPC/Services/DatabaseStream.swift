@@ -19,6 +19,7 @@ final class DatabaseStream {
 
     private let call: ServerCall<SnapshotResponse>
     private let database: BackendSnapshot
+    private let pin: DatabasePin
     private let version: String
     private let background: any BackgroundPool
     /// The digest of all chunks read so far; also computed in the background.
@@ -37,6 +38,7 @@ final class DatabaseStream {
     ) {
         self.call = call
         self.database = database
+        pin = DatabasePin(for: call.memory)
         self.version = version
         self.background = background
         self.durations = durations
@@ -52,12 +54,17 @@ final class DatabaseStream {
     private func readNextChunk() {
         guard !isBusy, !isOver, call.isOpen, call.isWritable else { return }
         isBusy = true
+        let chunkBytes = min(Self.chunkBytes, call.memory.budget.bufferBytes(for: .responses))
+        call.withMemory(chunkBytes, .responses) { self.readChunk(bytes: chunkBytes) }
+    }
+
+    private func readChunk(bytes: Int) {
         let box = NIOLoopBound(self, eventLoop: call.eventLoop)
         let loop = call.eventLoop
         let database = database
         let offset = offset
         let digest = digest
-        let count = min(DatabaseStream.chunkBytes, database.imageBytes - offset)
+        let count = min(bytes, database.imageBytes - offset)
         background.submit {
             let chunk = Result {
                 var bytes = [UInt8](repeating: 0, count: count)

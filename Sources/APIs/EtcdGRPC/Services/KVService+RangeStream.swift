@@ -28,7 +28,7 @@ private final class RangeStream {
     private let call: ServerCall<RangeStreamResponse>
     private let service: KVService
     private var chunks: RangeChunks
-    /// A chunk is being read in the background.
+    /// A chunk is being read in the background, or waits for memory.
     private var isReading = false
 
     init(_ request: RangeRequest, _ call: ServerCall<RangeStreamResponse>, _ service: KVService) {
@@ -46,7 +46,9 @@ private final class RangeStream {
     private func readNextChunk() {
         while !isReading, call.isOpen, call.isWritable {
             guard let executor = service.executor(service.keysVisited(by: chunks.rest)) else {
-                send(chunks.next(from: service.handler, context: call.context))
+                var rest = chunks
+                let chunk = rest.next(from: service.handler, context: call.context)
+                send(chunk, rest: rest)
                 continue
             }
             isReading = true
@@ -58,16 +60,22 @@ private final class RangeStream {
                 return (chunks, chunk)
             } then: { chunks, chunk in
                 self.isReading = false
-                self.chunks = chunks
-                self.send(chunk)
+                self.send(chunk, rest: chunks)
                 self.readNextChunk()
             }
         }
     }
 
-    private func send(_ chunk: Result<RangeResponse, ServerError>) {
+    private func send(_ chunk: Result<RangeResponse, ServerError>, rest: RangeChunks) {
         switch chunk {
+        case .success(let chunk) where !call.hasRoom(forResponse: chunk.memoryBytes):
+            isReading = true
+            call.readAgain(after: chunk) {
+                self.isReading = false
+                self.readNextChunk()
+            }
         case .success(let chunk):
+            chunks = rest
             call.send(RangeStreamResponse(rangeResponse: chunk))
             if chunks.isComplete { call.finish() }
         case .failure(let error): call.fail(error)

@@ -41,6 +41,10 @@ package final class KVService: Sendable {
     // MARK: writes
 
     @Sendable private func put(_ request: PutRequest, _ call: ServerCall<PutResponse>) {
+        if request.ignoreValue, call.reservation == nil {
+            let bytes = Limits.executionCopies * (request.key.count + rewrittenBytes(of: request))
+            return call.withMemory(max(1, bytes), .execution) { self.put(request, call) }
+        }
         call.waitForResult(
             on: handler,
             { handler.kv.put(request, context: call.context, address: $0) },
@@ -50,6 +54,10 @@ package final class KVService: Sendable {
     @Sendable private func deleteRange(
         _ request: DeleteRangeRequest, _ call: ServerCall<DeleteRangeResponse>
     ) {
+        let expected = expectedBytes(of: request)
+        if call.mustReserve(expected: expected) {
+            return call.withMemory(expected: expected) { self.deleteRange(request, call) }
+        }
         call.waitForResult(
             on: handler,
             { handler.kv.deleteRange(request, context: call.context, address: $0) },
@@ -77,14 +85,36 @@ package final class KVService: Sendable {
     }
 
     private func readRange(_ request: RangeRequest, _ call: ServerCall<RangeResponse>) {
-        if let executor = executor(keysVisited(by: request)) {
-            respond(to: call, on: executor) { self.handler.kv.readRange(request, context: $0) }
-        } else {
-            call.finish(handler.kv.readRange(request, context: call.context))
+        guard let executor = executor(keysVisited(by: request)) else {
+            return finish(request, call, handler.kv.readRange(request, context: call.context))
+        }
+        let expected = expectedBytes(of: request)
+        if call.mustReserve(expected: expected) {
+            return call.withMemory(expected: expected) { self.readRange(request, call) }
+        }
+        readInBackground(call, on: executor) {
+            self.handler.kv.readRange(request, context: $0)
+        } then: {
+            self.finish(request, call, $0)
         }
     }
 
+    /// Responds with the result of a read, unless it has to wait for memory.
+    private func finish(
+        _ request: RangeRequest, _ call: ServerCall<RangeResponse>,
+        _ result: Result<RangeResponse, ServerError>
+    ) {
+        if case .success(let response) = result, !call.hasRoom(forResponse: response.memoryBytes) {
+            return call.readAgain(after: response) { self.readRange(request, call) }
+        }
+        call.finish(result)
+    }
+
     @Sendable private func txn(_ request: TxnRequest, _ call: ServerCall<TxnResponse>) {
+        let expected = expectedBytes(of: request)
+        if call.mustReserve(expected: expected) {
+            return call.withMemory(expected: expected) { self.txn(request, call) }
+        }
         guard handler.proposer.disputes.needsCurrentState(for: request) else {
             return serve(request, call)
         }
@@ -121,14 +151,30 @@ package final class KVService: Sendable {
     private func readTxn(_ request: TxnRequest, _ call: ServerCall<TxnResponse>) {
         if let length = call.metadata.excerptBytes {
             // The response is short, but the values may be large.
-            respond(to: call, on: handler.reads.longReads) { context in
+            readInBackground(call, on: handler.reads.longReads) { context in
                 self.handler.kv.readTxn(request, context: context).map { $0.excerpt(length) }
+            } then: {
+                self.finish(request, call, $0)
             }
         } else if let executor = executor(keysVisited(by: request)) {
-            respond(to: call, on: executor) { self.handler.kv.readTxn(request, context: $0) }
+            readInBackground(call, on: executor) {
+                self.handler.kv.readTxn(request, context: $0)
+            } then: {
+                self.finish(request, call, $0)
+            }
         } else {
-            call.finish(handler.kv.readTxn(request, context: call.context))
+            finish(request, call, handler.kv.readTxn(request, context: call.context))
         }
+    }
+
+    private func finish(
+        _ request: TxnRequest, _ call: ServerCall<TxnResponse>,
+        _ result: Result<TxnResponse, ServerError>
+    ) {
+        if case .success(let response) = result, !call.hasRoom(forResponse: response.memoryBytes) {
+            return call.readAgain(after: response) { self.readTxn(request, call) }
+        }
+        call.finish(result)
     }
 
     /// Returns where to execute a read; `nil` for the event loop.
@@ -155,13 +201,6 @@ package final class KVService: Sendable {
             }
         }
         return keys
-    }
-
-    private func respond<Response>(
-        to call: ServerCall<Response>, on executor: BoundedExecutor,
-        _ read: @escaping @Sendable (CallContext) -> Result<Response, ServerError>
-    ) {
-        readInBackground(call, on: executor, read) { call.finish($0) }
     }
 
     /// Reads in the background, and passes the result to `body` on the event loop unless the call

@@ -29,8 +29,10 @@ package struct WatchService: Sendable {
 
 /// One Watch call with all its watchers.
 private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
-    /// Maximum number of deliveries taken from the outbox at once.
+    /// The most deliveries that are taken from the outbox at once, and the size after which no
+    /// further one is taken. Short events are copied when they leave the outbox.
     private static let batchMax = 64
+    private static let batchBytes = 16 << 10
 
     private let call: ServerCall<WatchResponse>
     private let handler: RequestHandler
@@ -105,7 +107,10 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     // MARK: ReplyReceiver
 
     func receive(_ reply: Reply, token: UInt64) {
-        if case .watchReady = reply { drain() }
+        guard case .watchReady = reply else { return }
+        guard call.memory.budget.isOverdrawn else { return drain() }
+        // One write may wake up any number of streams. The evicted connections must close first.
+        call.eventLoop.assumeIsolated().execute { self.drain() }
     }
 
     func timedOut(token: UInt64) {}
@@ -114,7 +119,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
 
     private func drain() {
         while call.isWritable, let handle {
-            let batch = handle.outbox.take(max: ServerWatchStream.batchMax)
+            let batch = handle.outbox.take(max: Self.batchMax, bytes: Self.batchBytes)
             if let error = permissions.revocation(before: batch, handler) {
                 return call.interrupt(GRPCStatus(revocation: error))
             }
@@ -124,7 +129,8 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
                 release()
                 return call.fail(.tooManyRequests)
             }
-            if batch.count < ServerWatchStream.batchMax { break }
+            let bytes = batch.reduce(0) { $0 + $1.byteCount }
+            if batch.count < Self.batchMax, bytes < Self.batchBytes { break }
         }
         resumeRequests()
     }

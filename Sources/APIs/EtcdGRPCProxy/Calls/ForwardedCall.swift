@@ -3,6 +3,7 @@
 import EtcdClient
 import EtcdGRPC
 import EtcdHTTPClient
+import EtcdHTTPServer
 import EtcdNet
 import EtcdProto
 import NIOCore
@@ -61,6 +62,7 @@ extension CallMetadata {
     /// whether it requires a leader.
     var forwarded: CallOptions {
         var options = Caller(self).options
+        options.client = connection.memory
         options.deadline = timeoutMilliseconds.map {
             .now() + .milliseconds(Int64(min($0, 1 << 40)))
         }

@@ -10,6 +10,7 @@ import RuntimeCore
 final class RangeCache: Sendable {
     /// The maximum number of responses (etcd's value). A full cache is cleared.
     static let entriesMax = 2_048
+    /// The maximum size of all responses, unless that is more than a quarter of the memory budget.
     static let bytesMax = 64 << 20
 
     private struct Entry {
@@ -34,9 +35,13 @@ final class RangeCache: Sendable {
     }
 
     private let ageMax: TimeAmount
+    private let bytesMax: Int
     private let content = Locked(Content())
 
-    init(ageMax: Duration) { self.ageMax = TimeAmount(ageMax) }
+    init(ageMax: Duration, budget: MemoryBudget? = nil) {
+        self.ageMax = TimeAmount(ageMax)
+        bytesMax = min(Self.bytesMax, (budget?.limit ?? .max) / 4)
+    }
 
     /// The number of cached responses.
     var count: Int {
@@ -59,15 +64,15 @@ final class RangeCache: Sendable {
     ///
     /// - Parameter now: when the request was sent.
     func add(_ response: RangeResponse, to request: RangeRequest, now: NIODeadline = .now()) {
-        let bytes = response.kvs.encodedBytes
-        guard bytes <= RangeCache.bytesMax / 16 else { return }
+        let bytes = response.kvs.encodedBytes + request.key.count + request.rangeEnd.count
+        guard bytes <= bytesMax / 16 else { return }
         let entry = Entry(response: response, added: now)
         content.withLock { content in
             guard response.header?.revision ?? 0 >= content.written, now >= content.cleared else {
                 return
             }
             if content.count == RangeCache.entriesMax
-                || content.bytes + bytes > RangeCache.bytesMax
+                || content.bytes + bytes > bytesMax
             {
                 content = Content(written: content.written, cleared: content.cleared)
             }

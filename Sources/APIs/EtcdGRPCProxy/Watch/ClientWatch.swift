@@ -17,6 +17,8 @@ final class ClientWatch {
     private let filters: [WatchCreateRequest.FilterType]
     /// The client's stream; `nil` once the watch has ended.
     private weak var stream: ClientWatchStream?
+    /// The memory of this watch, its subscription, and the shared watch that it may have to itself.
+    private let charge: MemoryCharge
     /// The link to the shared watch that supplies the events; `nil` while there is none.
     private var subscription: WatchSubscription?
     /// The revision of the next event. For a watch without a start revision, it is 0 until the
@@ -37,6 +39,8 @@ final class ClientWatch {
     init(_ request: WatchCreateRequest, stream: ClientWatchStream) {
         self.request = request
         self.stream = stream
+        let keyBytes = request.key.count + request.rangeEnd.count
+        charge = MemoryCharge(1_024 + 2 * keyBytes, .connections, to: stream.call.memory)
         filters = [.noput, .nodelete].filter { request.filters.contains($0) }
         next = request.startRevision
         firstUnseen = next
@@ -95,6 +99,7 @@ final class ClientWatch {
             let encoded = events.encoded(
                 from: firstUnseen, without: filters.map(\.hiddenType),
                 hasPrevious: request.prevKV)
+            if let encoded, !stream.accepts(encoded) { return }
             next = max(next, events.next)
             firstUnseen = max(firstUnseen, events.next)
             stream.note(events.header)

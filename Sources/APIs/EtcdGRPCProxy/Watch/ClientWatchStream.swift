@@ -3,6 +3,7 @@
 import DequeModule
 import EtcdClient
 import EtcdGRPC
+import EtcdHTTPClient
 import EtcdNet
 import EtcdProto
 import NIOCore
@@ -18,7 +19,9 @@ struct ForwardedWatch: Sendable {
         self.connections = connections
         let client = connections.clients[0]
         hub = .makeBoxSendingValue(
-            SharedWatches(client, namespace: namespace, metrics: metrics), eventLoop: client.loop)
+            SharedWatches(
+                client, namespace: namespace, metrics: metrics,
+                budget: connections.settings.connection.budget), eventLoop: client.loop)
     }
 
     var methods: [MethodDescriptor] {
@@ -51,6 +54,9 @@ final class ClientWatchStream: RequestStreamHandler {
     /// Unsent bytes at which the watches of a slow client pause. They continue where they stopped
     /// when the client has received everything.
     private static let pendingBytesMax = 8 << 20
+    /// The memory that is reserved after a pause. Each pause wastes the events that are on their
+    /// way from the member, so it has room for several responses.
+    private static let resumedBytes = 4 << 20
     /// The size above which a response is sent in fragments, as on a member with default settings.
     private static let fragmentBytes = GRPCServer.Settings(maxRequestBytes: 3 << 19).messageBytesMax
 
@@ -64,7 +70,12 @@ final class ClientWatchStream: RequestStreamHandler {
     /// The header with the highest revision so far.
     private var header = ResponseHeader()
     private var pending: Deque<Response> = []
-    private var pendingBytes = 0
+    private var pendingBytes = 0 {
+        didSet { call.memory.add(pendingBytes - oldValue, .events, isShared: true) }
+    }
+    /// The memory with which the watches continue after a pause, and what is left of it.
+    private var reservation: MemoryReservation?
+    private var reservedBytes = 0
     private var isPaused = false
     /// Whether the client's request for progress is still without a response.
     private var isProgressRequested = false
@@ -101,6 +112,8 @@ final class ClientWatchStream: RequestStreamHandler {
         watches = [:]
         creating = nil
         pending = []
+        pendingBytes = 0
+        reservation = nil
     }
 
     // MARK: Watches
@@ -188,14 +201,36 @@ final class ClientWatchStream: RequestStreamHandler {
 
     // MARK: Responses
 
+    /// Returns whether there is memory to keep `events` for this client. If not, its watches pause,
+    /// and later receive these events from a member again.
+    func accepts(_ events: EncodedEvents) -> Bool {
+        if reservedBytes > 0 {
+            reservedBytes -= events.memoryBytes
+            if reservedBytes <= 0 { reservation = nil }
+            return true
+        }
+        // The budget counts these events already.
+        let budget = call.memory.budget
+        if budget.usedBytes - events.memoryBytes < budget.limit { return true }
+        if pending.isEmpty, call.memory.admits(events.memoryBytes, .events) { return true }
+        pause()
+        drain()
+        return false
+    }
+
     /// Sends a response as soon as the client accepts it.
     func post(_ message: WatchResponse, _ events: EncodedEvents? = nil, mayFragment: Bool = false) {
         let response = Response(message: message, events: events, mayFragment: mayFragment)
         if pending.isEmpty, call.isWritable { return send(response) }
         pending.append(response)
         pendingBytes += response.bytes
-        guard pendingBytes > ClientWatchStream.pendingBytesMax, !isPaused else { return }
+        if pendingBytes > ClientWatchStream.pendingBytesMax { pause() }
+    }
+
+    private func pause() {
+        guard !isPaused else { return }
         isPaused = true
+        reservation = nil
         call.holdRequests()
         for watch in allWatches { watch.unsubscribe() }
     }
@@ -205,8 +240,24 @@ final class ClientWatchStream: RequestStreamHandler {
             pendingBytes -= response.bytes
             send(response)
         }
-        guard isPaused, pending.isEmpty else { return }
+        guard isPaused, pending.isEmpty, reservation == nil, call.isWritable else { return }
+        reservation = MemoryReservation(
+            Self.resumedBytes, .events, for: call.memory, on: call.eventLoop
+        ) { [weak self] in self?.resume() }
+        if reservation?.isWaiting == false { resume() }
+    }
+
+    private func resume() {
         isPaused = false
+        reservedBytes = Self.resumedBytes
+        // The member may have no further events.
+        call.eventLoop.assumeIsolated().scheduleTask(in: .seconds(1)) {
+            [weak self, weak reservation] in
+            guard let self, reservation != nil else { return }
+            self.reservation = nil
+            // The first response is accepted in any case, so that a large one cannot starve.
+            reservedBytes = reservedBytes == Self.resumedBytes ? 1 : 0
+        }
         for watch in allWatches { watch.subscribe() }
         resumeRequests()
     }

@@ -1,7 +1,6 @@
 //  The events of one response of a member, encoded once for all clients that receive them.
 
 import EtcdProto
-import Protobuf
 import RuntimeCore
 
 struct SharedEvents: Sendable {
@@ -11,27 +10,31 @@ struct SharedEvents: Sendable {
     private let complete: EncodedEvents
     /// The same events as in `complete`, but without their previous values.
     private let plain: EncodedEvents
+    private let budget: MemoryBudget?
 
     /// `events` must not be empty, and must be in the order of their revisions.
-    init(_ events: [Event], header: ResponseHeader) {
+    init(_ events: [Event], header: ResponseHeader, budget: MemoryBudget? = nil) {
         self.header = header
+        self.budget = budget
         self.events = events.map { ($0.kv?.modRevision ?? 0, $0.type) }
-        complete = EncodedEvents(events.map(SharedEvents.frame))
+        let encoded = events.map { event in
+            EncodedEvent(
+                isDelete: event.type == .delete, kv: Self.record(event.kv ?? KeyValue()),
+                previous: event.prevKV.map(Self.record))
+        }
+        complete = EncodedEvents(encoded, budget: budget)
         if events.contains(where: { $0.prevKV != nil }) {
             plain = EncodedEvents(
-                events.map { SharedEvents.frame(Event(type: $0.type, kv: $0.kv)) })
+                encoded.map { EncodedEvent(isDelete: $0.isDelete, kv: $0.kv) }, budget: budget)
         } else {
             plain = complete
         }
     }
 
-    /// An element of `WatchResponse.events` with tag and length.
-    private static func frame(_ event: Event) -> Bytes {
-        var frame: [UInt8] = []
-        let size = event.encodedSize
-        frame.appendHeader(11, count: size)
-        event.encode(into: &frame, size: size)
-        return Bytes(frame)
+    private static func record(_ keyValue: KeyValue) -> StoredBytes {
+        var bytes: [UInt8] = []
+        keyValue.encode(into: &bytes)
+        return .heap(Bytes(bytes))
     }
 
     /// The revision after these events.
@@ -50,6 +53,6 @@ struct SharedEvents: Sendable {
             events[$0].revision >= revision && !hidden.contains(events[$0].type)
         }
         if wanted.count == events.count { return all }
-        return wanted.isEmpty ? nil : EncodedEvents(wanted.map { all[$0] })
+        return wanted.isEmpty ? nil : EncodedEvents(wanted.map { all[$0] }, budget: budget)
     }
 }

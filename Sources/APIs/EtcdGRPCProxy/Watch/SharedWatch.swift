@@ -84,7 +84,7 @@ final class SharedWatch: WatchReceiver {
         if response.created { return created(header) }
         if !response.events.isEmpty {
             let events = SharedEvents(
-                response.events.map(hub.namespace.fromCluster), header: header)
+                response.events.map(hub.namespace.fromCluster), header: header, budget: hub.budget)
             next = events.next
             hub.noteDelivery(response.events.count, to: subscriptions.count)
             subscriptions.deliver(.events(events))

@@ -9,6 +9,7 @@ import Synchronization
 /// event. The hub runs on one event loop, so that clients of all event loops can share watches.
 final class SharedWatches {
     let namespace: KeyNamespace
+    let budget: MemoryBudget?
     private let client: Client
     private let metrics: ProxyCounters
     private var watches: [WatchedKeys: [SharedWatch]] = [:]
@@ -17,7 +18,8 @@ final class SharedWatches {
     /// The shared watch that supplies each subscription with events.
     private var suppliers: [ObjectIdentifier: SharedWatch] = [:]
 
-    init(_ client: Client, namespace: KeyNamespace, metrics: ProxyCounters) {
+    init(_ client: Client, namespace: KeyNamespace, metrics: ProxyCounters, budget: MemoryBudget?) {
+        self.budget = budget
         self.client = client
         self.namespace = namespace
         self.metrics = metrics

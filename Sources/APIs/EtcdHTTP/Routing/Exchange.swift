@@ -33,8 +33,6 @@ struct Exchange {
     /// The query, still percent-encoded, and without the `?`.
     let query: Bytes
     let client: ClientResponder
-    /// The size of the body, if it has been read.
-    var bodyBytes = 0
 
     var method: String { head.method }
     var eventLoop: any EventLoop { client.responder.eventLoop }
@@ -69,6 +67,27 @@ struct Exchange {
     }
 
     var remoteAddress: String { head.connection.remoteAddress }
+
+    var memory: ClientMemory { head.connection.memory }
+
+    /// Calls `body` with a reservation of memory as soon as there is room for it, unless the client
+    /// has disconnected by then. The memory is reserved as long as `body` retains the reservation.
+    func withMemory(
+        _ bytes: Int, _ kind: MemoryBudget.Kind, _ body: @escaping (MemoryReservation) -> Void
+    ) {
+        var waiting: MemoryReservation?
+        let reservation = MemoryReservation(bytes, kind, for: memory, on: eventLoop) {
+            if let granted = waiting.take() { body(granted) }
+        }
+        guard reservation.isWaiting else { return body(reservation) }
+        guard client.responder.isOpen else { return }
+        waiting = reservation
+        let earlier = client.responder.onClose
+        client.responder.onClose = {
+            waiting = nil
+            earlier?()
+        }
+    }
 
     func respondNotFound() { respondPlain(status: 404, text: "404 page not found") }
 

@@ -17,7 +17,7 @@ extension HTTPRouter {
     ) {
         func exchange(_ path: Bytes, _ query: Bytes) -> Exchange {
             Exchange(
-                head: head, path: path, query: query, client: client, bodyBytes: body.readableBytes)
+                head: head, path: path, query: query, client: client)
         }
         switch RequestPath.resolve(head.target, redirects: head.method != "CONNECT") {
         case .clean(let path, let query):

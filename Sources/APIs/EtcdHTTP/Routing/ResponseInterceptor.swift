@@ -60,4 +60,5 @@ final class ResponseInterceptor: HTTPResponder, AuditedResponder {
     func write(_ part: ByteBuffer) { inner.write(part) }
     func finish() { inner.finish() }
     func abort() { inner.abort() }
+    func beginWaiting() { inner.beginWaiting() }
 }

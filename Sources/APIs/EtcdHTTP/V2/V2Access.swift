@@ -30,17 +30,11 @@ final class V2Access: Sendable {
     /// user root does not exist. That is safe, because enabling authentication from that state
     /// takes longer: it needs several writes and a password hash.
     private static let openMilliseconds: UInt64 = 10
-    /// The memory limit for requests that wait for a barrier while authentication is enabled. No
-    /// password has been checked yet, so any client can cause this cost.
-    private static let waitingBytesMax = 64 << 20
-    /// The memory that a waiting request takes besides its head and body.
-    private static let overheadBytes = 2 << 10
 
     private let handler: RequestHandler
     private let dispatchers: ReplyDispatchers
     /// The end of the current `openMilliseconds`, in nanoseconds of the monotonic clock.
     private let openUntil = Atomic<UInt64>(0)
-    private let waitingBytes = Atomic<Int>(0)
 
     /// Whether `--enable-v2` is given. As in etcd, no v3 user is then needed to read keys, members
     /// and statistics, or to write keys. A client certificate then identifies a v2 user.
@@ -193,13 +187,7 @@ final class V2Access: Sendable {
     /// when the client has disconnected.
     func awaitBarrier(_ exchange: Exchange, then: @escaping (ServerError?) -> Void) {
         let hasUsers = isEnabled || handler.v3.auth.isEnabled
-        let bytes = hasUsers ? exchange.head.byteCount + exchange.bodyBytes + Self.overheadBytes : 0
-        let total = waitingBytes.add(bytes, ordering: .sequentiallyConsistent).newValue
-        let waiter = BarrierWaiter(handler, dispatchers.dispatcher(of: exchange.eventLoop)) {
-            self.waitingBytes.subtract(bytes, ordering: .sequentiallyConsistent)
-            then($0)
-        }
-        guard total <= Self.waitingBytesMax else { return waiter.end(.tooManyRequests) }
+        let waiter = BarrierWaiter(handler, dispatchers.dispatcher(of: exchange.eventLoop), then)
         let responder = exchange.client.responder
         // A request may wait both before and after its body.
         let earlier = responder.onClose

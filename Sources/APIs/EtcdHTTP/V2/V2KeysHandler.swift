@@ -1,6 +1,7 @@
 //  /v2/keys: turns requests into proposals, reads and watches.
 
 import EtcdHTTPServer
+import EtcdNet
 import EtcdProto
 import EtcdRequestDispatch
 import EtcdRequests
@@ -87,7 +88,10 @@ final class V2KeysHandler: Sendable {
         switch operation.method {
         case .get where operation.wait: watch(exchange, request, key: key)
         case .get, .quorumGet: respondLocally(exchange, operation)
-        default: write(exchange, request)
+        default:
+            let bytes = Limits.executionCopies * (operation.path.count + operation.value.count)
+            guard bytes > MemoryBudget.smallBytes else { return write(exchange, request) }
+            exchange.withMemory(bytes, .execution) { self.write(exchange, request, holding: $0) }
         }
     }
 
@@ -104,22 +108,41 @@ final class V2KeysHandler: Sendable {
             exchange.client, error: V2Error(.unauthorized, cause: "Insufficient credentials"))
     }
 
-    /// Responds with a read from the local store.
-    private func respondLocally(_ exchange: Exchange, _ read: V2Request) {
+    /// Responds with a read from the local store. If there is no memory for the response, it reads
+    /// again when there is.
+    private func respondLocally(_ exchange: Exchange, _ read: V2Request, hasWaited: Bool = false) {
         let client = exchange.client
         switch handler.v2.get(read.path, recursive: read.recursive, sorted: read.sorted) {
         case .success(var event):
             if let length = exchange.head.excerptBytes { event.node.cutValues(to: length) }
-            responses.respond(client, event: event)
+            if !hasWaited, let bytes = missingBytes(for: event, exchange.memory) {
+                return exchange.withMemory(bytes, .responses) { reservation in
+                    self.respondLocally(exchange, read, hasWaited: true)
+                    withExtendedLifetime(reservation) {}
+                }
+            }
+            responses.respond(client, event: event, memory: exchange.memory)
         case .failure(let error): responses.respond(client, error: error)
         }
     }
 
-    private func write(_ exchange: Exchange, _ request: V2KeysRequest) {
+    /// Returns the memory that a response has to wait for; `nil` if it may be sent now.
+    private func missingBytes(for event: V2Event, _ memory: ClientMemory) -> Int? {
+        let size = V2ResponseMemory.Size(of: event)
+        if memory.admits(size.bytes, .responses) { return nil }
+        return responses.unsent.addedBytes(by: size) + memory.budget.bufferBytes(for: .responses)
+    }
+
+    private func write(
+        _ exchange: Exchange, _ request: V2KeysRequest,
+        holding reservation: MemoryReservation? = nil
+    ) {
         let client = exchange.client
+        let memory = exchange.memory
         ReplyWait.forReply(exchange, handler, dispatchers) { address in
             handler.v2.propose(request.operation, address: address)
         } then: { [self] reply in
+            defer { withExtendedLifetime(reservation) {} }
             switch reply {
             case .v2(.success(let event), let raftIndex, let raftTerm):
                 // Only now the key of a POST is known.
@@ -127,7 +150,7 @@ final class V2KeysHandler: Sendable {
                     NamedKeys(event.node.key.dropFirst(V2KeysRequest.keyPrefix.count))
                 ]
                 responses.respond(
-                    client, event: event, raftIndex: raftIndex, raftTerm: raftTerm,
+                    client, event: event, raftIndex: raftIndex, raftTerm: raftTerm, memory: memory,
                     noValueOnSuccess: request.noValueOnSuccess)
             case .v2(.failure(let error), _, _): responses.respond(client, error: error)
             case .failed(let error): responses.respond(client, failure: error)
@@ -141,6 +164,7 @@ final class V2KeysHandler: Sendable {
         let waiter = V2WatchWaiter(
             v2State: handler.v2State, dispatcher: dispatchers.dispatcher(of: exchange.eventLoop),
             responder: exchange.client.responder, isStream: request.operation.stream,
+            memory: exchange.memory, unsent: responses.unsent,
             checkAccess: { [access] in
                 access.checkKey(exchange, key: key, recursive: recursive, then: $0)
             })

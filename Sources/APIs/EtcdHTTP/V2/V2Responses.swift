@@ -15,6 +15,7 @@ struct V2Responses: Sendable {
     /// The cluster ID in lower-case hexadecimal.
     let clusterID: String
     let status: ReplicaStatus
+    let unsent = V2ResponseMemory()
 
     init(clusterID: UInt64, status: ReplicaStatus) {
         self.clusterID = String(clusterID, radix: 16)
@@ -26,28 +27,29 @@ struct V2Responses: Sendable {
     /// Responds with the result of an operation.
     func respond(
         _ client: ClientResponder, event: V2Event, raftIndex: UInt64, raftTerm: UInt64,
-        noValueOnSuccess: Bool = false
+        memory: ClientMemory, noValueOnSuccess: Bool = false
     ) {
         let headers = self.headers(
             client, storeIndex: event.storeIndex, raftIndex: raftIndex, raftTerm: raftTerm)
         let status = event.isCreation ? 201 : 200
         let responder = client.responder
         var parts = V2Responses.parts(of: event, noValueOnSuccess: noValueOnSuccess)
-        let first = ByteBuffer(bytes: parts.next())
+        let first = ByteBuffer(bytes: parts.next(for: memory))
         if parts.isFinished {
             return responder.respond(status: status, headers: headers, body: first)
         }
         responder.startFinite(status: status, headers: headers)
         responder.write(first)
         guard responder.isOpen else { return }
-        V2LongBody(parts, responder).write()
+        let charge = V2ResponseMemory.Charge(.init(of: event), to: memory, in: unsent)
+        V2LongBody(parts, responder, memory, charge).write()
     }
 
     /// Responds with the result of a local read, and the current commit index and term.
-    func respond(_ client: ClientResponder, event: V2Event) {
+    func respond(_ client: ClientResponder, event: V2Event, memory: ClientMemory) {
         respond(
             client, event: event, raftIndex: status.committed.rawValue,
-            raftTerm: status.term.rawValue)
+            raftTerm: status.term.rawValue, memory: memory)
     }
 
     func respond(_ client: ClientResponder, error: V2Error) {
@@ -103,8 +105,15 @@ struct V2Responses: Sendable {
 private final class V2LongBody {
     private var parts: V2EventParts
     private let responder: any HTTPResponder
+    private let memory: ClientMemory
+    private let charge: V2ResponseMemory.Charge
 
-    init(_ parts: V2EventParts, _ responder: any HTTPResponder) {
+    init(
+        _ parts: V2EventParts, _ responder: any HTTPResponder, _ memory: ClientMemory,
+        _ charge: V2ResponseMemory.Charge
+    ) {
+        self.memory = memory
+        self.charge = charge
         self.parts = parts
         self.responder = responder
         responder.onWritable = { self.write() }
@@ -112,8 +121,16 @@ private final class V2LongBody {
 
     func write() {
         while !parts.isFinished, responder.isWritable {
-            responder.write(ByteBuffer(bytes: parts.next()))
+            responder.write(ByteBuffer(bytes: parts.next(for: memory)))
         }
         if parts.isFinished { responder.finish() }
+    }
+}
+
+extension V2EventParts {
+    /// Returns the next part. Even with its last value, it usually fits into the buffer that the
+    /// memory budget allows.
+    mutating func next(for memory: ClientMemory) -> [UInt8] {
+        next(bytes: memory.budget.bufferBytes(for: .responses) / 4 * 3)
     }
 }

@@ -17,25 +17,41 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     private let isStream: Bool
     private var token: UInt64?
     private var watch: V2WatchID?
-    /// The unsent events, oldest first. The watch ends when there are more than `backlogMax`:
+    private let memory: ClientMemory
+    private let unsent: V2ResponseMemory
+    /// The unsent events, oldest first, and their total size.
+    private var backlog = CircularBuffer<Pending>(initialCapacity: 0)
+    private var backlogBytes = 0
     /// `Limits.v2StreamBacklogMax`, plus the past events with which the watch began.
-    private var backlog: [V2Event] = []
     private var backlogMax = Limits.v2StreamBacklogMax
-    /// The rest of the event that is being sent.
+    /// The rest of the event that is being sent, and the charge for that event.
     private var parts: V2EventParts?
+    private var charge: V2ResponseMemory.Charge?
     private var isEnding = false
     /// Checks the client's permission again before events are sent; `nil` once the watch has ended.
     private var checkAccess: AccessCheck?
     /// Whether the backlog waits for the result of `checkAccess`.
     private var isChecking = false
 
+    private struct Pending {
+        let event: V2Event
+        let bytes: Int
+        let charge: V2ResponseMemory.Charge?
+    }
+
+    /// The size of the events that etcd leaves in the buffer of a socket before its backlog begins.
+    /// Our sockets take far less.
+    private static let socketBytes = 4 << 20
+
     /// Reports, now or later on the event loop, whether the client may still read the key.
     typealias AccessCheck = (@escaping (Bool) -> Void) -> Void
 
     init(
         v2State: V2State, dispatcher: ReplyDispatcher, responder: any HTTPResponder, isStream: Bool,
-        checkAccess: @escaping AccessCheck
+        memory: ClientMemory, unsent: V2ResponseMemory, checkAccess: @escaping AccessCheck
     ) {
+        self.memory = memory
+        self.unsent = unsent
         self.checkAccess = checkAccess
         self.v2State = v2State
         self.dispatcher = dispatcher
@@ -54,10 +70,10 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         switch outcome {
         case .success((let start, let storeIndex)):
             switch start {
-            case .fired(let event): backlog = [event]
+            case .fired(let event): enqueue(event)
             case .waiting(let id, let history):
                 watch = id
-                backlog = history
+                for event in history { enqueue(event) }
             }
             return .success(storeIndex)
         case .failure(let error):
@@ -71,6 +87,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         // If the client disconnected while the head was sent, `onClose` will not be called.
         guard responder.isOpen else { return release() }
         backlogMax = Limits.v2StreamBacklogMax + backlog.count
+        responder.beginWaiting()
         responder.onClose = { self.release() }
         responder.onWritable = { self.flush() }
         flush()
@@ -79,14 +96,40 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     func receive(_ reply: Reply, token: UInt64) {
         switch reply {
         case .v2Watch(let event):
-            backlog.append(event)
+            enqueue(event)
             flushIfPermitted()
             // Ends the response to a slow client without an error, as in etcd.
-            if backlog.count > backlogMax { end() }
+            if isTooSlow { end() }
         // Clients treat an empty long poll as a malformed response. A broken connection makes them
         // retry.
         default: if isStream { end() } else { memberStops() }
         }
+    }
+
+    private func enqueue(_ event: V2Event) {
+        let size = V2ResponseMemory.Size(of: event)
+        // Most events are sent at once, and need not be counted.
+        let isSmall = backlogBytes + size.bytes <= MemoryBudget.smallBytes
+        let charge = isSmall ? nil : V2ResponseMemory.Charge(size, to: memory, in: unsent)
+        backlog.append(Pending(event: event, bytes: size.bytes, charge: charge))
+        backlogBytes += size.bytes
+    }
+
+    /// Whether the backlog exceeds `backlogMax`. While there is memory, it may do so by about
+    /// `socketBytes`.
+    private var isTooSlow: Bool {
+        let excess = backlog.count - backlogMax
+        guard excess > 0 else { return false }
+        return excess * (backlogBytes / backlog.count) > Self.socketBytes
+            || !memory.budget.hasRoom(for: .responses)
+    }
+
+    private func takeEvent() -> V2Event {
+        let pending = backlog.removeFirst()
+        backlogBytes -= pending.bytes
+        charge = pending.charge
+        if backlog.isEmpty, backlog.capacity > 16 { backlog.removeAll(keepingCapacity: false) }
+        return pending.event
     }
 
     func timedOut(token: UInt64) {}
@@ -114,9 +157,9 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
 
     private func flush() {
         while token != nil, responder.isWritable, parts != nil || !(backlog.isEmpty || isChecking) {
-            var rest = parts.take() ?? V2Responses.parts(of: backlog.removeFirst())
-            let part = rest.next()
-            if !rest.isFinished { parts = rest }
+            var rest = parts.take() ?? V2Responses.parts(of: takeEvent())
+            let part = rest.next(for: memory)
+            if rest.isFinished { charge = nil } else { parts = rest }
             responder.write(ByteBuffer(bytes: part))
             if parts == nil, !isStream || isEnding { end() }
         }
@@ -144,6 +187,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         token = nil
         checkAccess = nil
         parts = nil
+        charge = nil
         backlog.removeAll()
         responder.onClose = nil
         responder.onWritable = nil

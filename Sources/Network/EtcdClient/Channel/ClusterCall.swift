@@ -123,7 +123,7 @@ package final class ClusterCall: GRPCClientCallDelegate {
         }
         let call = connection.begin(
             method.path, metadata: metadata, timeout: options.deadline.map { $0 - .now() },
-            receiver: self)
+            client: options.client, receiver: self)
         attempt = (endpoint, call)
         self.connection = connection
         endpoint.add(self)

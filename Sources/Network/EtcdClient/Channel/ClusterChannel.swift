@@ -6,6 +6,7 @@ package import EtcdProto
 package import EtcdTLS
 package import NIOCore
 package import NIOHTTP1
+package import RuntimeCore
 
 /// The deadline, credentials and header fields of one call.
 package struct CallOptions: Sendable {
@@ -17,6 +18,8 @@ package struct CallOptions: Sendable {
     package var token: String?
     /// Additional header fields of the request.
     package var metadata: HTTPHeaders
+    /// The account of the client on whose behalf the call is made.
+    package var client: ClientMemory?
 
     package init(
         deadline: NIODeadline? = nil, requiresLeader: Bool = false, token: String? = nil,

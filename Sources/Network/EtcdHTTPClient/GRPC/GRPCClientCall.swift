@@ -27,6 +27,14 @@ package final class GRPCClientCall {
     private var isPaused = false
     /// Received bytes not yet returned to the flow-control window.
     private var unconsumedBytes = 0
+    /// Where long responses are counted. A forwarded one counts as `responses` until the next one
+    /// begins. Any other counts as `requests` while it arrives.
+    var account: (memory: ClientMemory, kind: MemoryBudget.Kind)?
+    private var reservation: MemoryReservation?
+    /// Whether `reservation` is for the message that is arriving.
+    private var hasReserved = false
+    private var wideWindow: MemoryBudget.WideWindow?
+    private var receivedBytes = 0
     private var httpStatus = 0
     private var grpcStatus: Int?
     private var grpcMessage = ""
@@ -117,7 +125,7 @@ package final class GRPCClientCall {
     }
 
     private func extendWindow() {
-        guard unconsumedBytes > 0, let connection else { return }
+        guard unconsumedBytes > 0, reservation?.isWaiting != true, let connection else { return }
         connection.consume(unconsumedBytes, id)
         unconsumedBytes = 0
     }
@@ -133,9 +141,12 @@ package final class GRPCClientCall {
                 rest = UnsafeRawBufferPointer(rebasing: rest[used...])
                 if flags != 0 {
                     abort(GRPCStatus(.internal, "grpc: received a compressed message"))
+                } else if reservation?.kind == .requests || reservation?.isWaiting == true {
+                    reservation.take().handOver { receiver?.received(message) }
                 } else {
                     receiver?.received(message)
                 }
+                hasReserved = false
             case .tooLarge(let size):
                 abort(
                     GRPCStatus(
@@ -143,7 +154,35 @@ package final class GRPCClientCall {
                         "grpc: received message larger than max (\(size) vs. \(messageBytesMax))"))
             }
         }
-        if !isPaused || !isOpen { extendWindow() }
+        receivedBytes += bytes.count
+        reserveMemory()
+        proceed()
+    }
+
+    /// Reserves memory for a message that is longer than the narrow window. Flow control holds back
+    /// the rest of the message while that has to wait.
+    private func reserveMemory() {
+        guard let (memory, kind) = account, let connection, !hasReserved,
+            framing.expectedBytes > HTTP2Library.narrowWindow
+        else { return }
+        hasReserved = true
+        reservation = nil
+        reservation = MemoryReservation(
+            framing.expectedBytes, kind, for: memory, on: connection.loop
+        ) { [weak self] in self?.proceed() }
+    }
+
+    /// Lets the server send more. A call that receives much gets the wide window.
+    private func proceed() {
+        guard !isPaused, reservation?.isWaiting != true else { return }
+        if hasReserved { framing.reserveWholeMessage() }
+        if let budget = account?.memory.budget, wideWindow == nil, isOpen,
+            receivedBytes > MemoryBudget.smallBytes
+        {
+            wideWindow = MemoryBudget.WideWindow(Int(HTTP2Library.window), in: budget)
+            if wideWindow != nil { connection?.widenWindow(of: id) }
+        }
+        extendWindow()
     }
 
     func field(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
@@ -214,10 +253,14 @@ package final class GRPCClientCall {
         isPaused = false
         extendWindow()
         connection = nil
+        wideWindow = nil
+        let reservation = reservation.take()
+        let framing = exchange(&framing, with: LengthPrefixedMessageReader())
         if status.code == .ok, !framing.isBetweenMessages {
             receiver.ended(GRPCStatus(.internal, "the stream ended inside a message"))
         } else {
-            receiver.ended(status)
+            // The receiver of a unary call takes over the response only now.
+            reservation.handOver { receiver.ended(status) }
         }
     }
 }

@@ -5,6 +5,7 @@ import EtcdNet
 import EtcdTLS
 package import NIOCore
 package import NIOHTTP1
+package import RuntimeCore
 
 /// Timeouts and limits of one connection.
 package struct GRPCClientSettings: Sendable {
@@ -18,6 +19,8 @@ package struct GRPCClientSettings: Sendable {
     package var pingsWithoutCalls = false
     /// The longest accepted message.
     package var messageBytesMax = Int(Int32.max)
+    /// The budget for which long responses wait before they arrive; `nil` if they never wait.
+    package var budget: MemoryBudget?
     /// Selects the proxy through which connections are tunnelled.
     package var proxies = HTTPProxyChoice.ofProcess
 
@@ -35,7 +38,7 @@ package final class GRPCClientConnection: ChannelInboundHandler {
 
     private let address: HTTPClientAddress
     private let settings: GRPCClientSettings
-    private let loop: any EventLoop
+    let loop: any EventLoop
     private let dialDeadline: NIODeadline
     private var context: ChannelHandlerContext?
     /// The libnghttp2 session. Freed with this object, never inside one of its callbacks.
@@ -65,7 +68,9 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         self.loop = loop
         self.ready = ready
         self.dialDeadline = dialDeadline
-        session = HTTP2ClientLibrary.makeSession(owner: self)
+        session = HTTP2ClientLibrary.makeSession(
+            owner: self,
+            streamWindow: settings.budget == nil ? HTTP2Library.window : HTTP2Library.narrowWindow)
     }
 
     deinit { nghttp2_session_del(session) }
@@ -90,9 +95,10 @@ package final class GRPCClientConnection: ChannelInboundHandler {
     /// - Parameters:
     ///   - path: such as `/etcdserverpb.KV/Range`.
     ///   - timeout: for the whole call, also sent to the server; `nil` for none.
+    ///   - client: the account of the client to which the responses are forwarded, if any.
     package func begin(
         _ path: String, metadata: HTTPHeaders, timeout: TimeAmount?,
-        receiver: any GRPCClientCallDelegate
+        client: ClientMemory? = nil, receiver: any GRPCClientCallDelegate
     ) -> GRPCClientCall {
         var id: Int32 = -1
         if isUsable {
@@ -109,6 +115,11 @@ package final class GRPCClientConnection: ChannelInboundHandler {
             let status = status ?? lost("takes no more calls")
             loop.assumeIsolated().execute { call.closed(reset: 0, connectionStatus: status) }
             return call
+        }
+        if let client {
+            call.account = (client, .responses)
+        } else if let budget = settings.budget {
+            call.account = (ClientMemory(client: "", budget: budget), .requests)
         }
         calls[id] = call
         if let timeout {
@@ -159,6 +170,11 @@ package final class GRPCClientConnection: ChannelInboundHandler {
     /// Extends the flow-control window of one call.
     func consume(_ count: Int, _ id: Int32) {
         nghttp2_session_consume_stream(session, id, count)
+        flushSoon()
+    }
+
+    func widenWindow(of id: Int32) {
+        HTTP2Library.widenWindow(of: id, in: session)
         flushSoon()
     }
 

@@ -5,10 +5,10 @@ import EtcdNet
 
 enum HTTP2ClientLibrary {
     /// As `HTTP2Library.makeSession`, for a client session that calls `owner`.
-    static func makeSession(owner: GRPCClientConnection) -> OpaquePointer? {
+    static func makeSession(owner: GRPCClientConnection, streamWindow: Int32) -> OpaquePointer? {
         HTTP2Library.makeSession(
             nghttp2_session_client_new2, owner: owner, install: install,
-            setting: (NGHTTP2_SETTINGS_ENABLE_PUSH, 0))
+            setting: (NGHTTP2_SETTINGS_ENABLE_PUSH, 0), streamWindow: streamWindow)
     }
 
     private static func install(_ callbacks: OpaquePointer?) {

@@ -6,11 +6,6 @@ package import RuntimeCore
 /// The HTTP/2 stream of one incoming gRPC call. Use on the event loop of its connection only.
 /// Either call `send` any number of times and then `finish` once, or call only `reject`. Later
 /// calls are ignored.
-///
-/// The bytes of a request count against two memory limits in turn. Until the request has ended,
-/// they count against the limit of the HTTP/2 connection (`collectedBytes`, which includes
-/// `keptBytes`). From then until the call has ended, they count against the client's limit for
-/// requests in execution (`executing`).
 package final class GRPCServerStream: HTTP2Stream {
     /// Receives the messages of the request. Retained until the response has ended or the stream is
     /// closed.
@@ -20,13 +15,10 @@ package final class GRPCServerStream: HTTP2Stream {
     /// The suffix of the content type `application/grpc+…`, if there is one.
     package var contentSubtype: String?
     /// Bytes of messages that the receiver retains until the request has ended. They count against
-    /// the connection's limit while the client delays that end.
+    /// the memory budget until the call has ended.
     package var keptBytes = 0
-    /// The size of the complete request, and the account of the client that it is charged to.
-    private var executing: (memory: ClientMemory, bytes: Int)?
-    /// Replaces `executing` after `beginWaiting`: the same size, charged to the client's limit for
-    /// waiting requests.
-    private var waiting: (memory: ClientMemory, bytes: Int)?
+    /// The bytes that count against the client's limit for requests in execution.
+    private var executingBytes = 0
 
     // Input.
     private var framing = LengthPrefixedMessageReader()
@@ -44,13 +36,13 @@ package final class GRPCServerStream: HTTP2Stream {
     private var hasHead = false
     private var isFinished = false
     private var wasFull = false
-    /// The message that is being sent in parts.
-    private var longMessage: LongMessage?
+    /// The output that follows `output`, while a message is being sent in parts.
+    private var longOutput: LongOutput?
     /// Trailers with the status; `nil` for OK.
     private var trailers: HTTP2FieldBlock?
 
     /// Output that has been sent is removed from the buffer when it has reached this size.
-    private static let sentBytesKept = 64 << 10
+    private static let sentBytesKept = 16 << 10
     /// The largest buffer that an idle stream keeps for its next message. It is small, because
     /// there may be very many idle streams.
     private static let idleBytesKept = 1_024
@@ -60,7 +52,7 @@ package final class GRPCServerStream: HTTP2Stream {
 
     package var isWritable: Bool {
         guard isOpen else { return false }
-        if longMessage == nil, output.count - sentBytes < HTTP2Limits.streamHighWater {
+        if longOutput == nil, output.count - sentBytes < memory.highWater {
             return true
         }
         wasFull = true
@@ -72,7 +64,11 @@ package final class GRPCServerStream: HTTP2Stream {
     /// Sends the message that `write` appends: exactly `size` bytes, less than 4 GiB.
     package func send(size: Int, _ write: (inout [UInt8]) -> Void) {
         guard isOpen else { return }
-        if let longMessage { return Self.append(to: &longMessage.followers, size: size, write) }
+        if let longOutput {
+            var message: [UInt8] = []
+            Self.append(to: &message, size: size, write)
+            return longOutput.append(message)
+        }
         Self.append(to: &output, size: size, write)
         messageAdded()
     }
@@ -95,6 +91,7 @@ package final class GRPCServerStream: HTTP2Stream {
     }
 
     private func messageAdded() {
+        outputBytes = output.capacity
         if hasHead {
             outputChanged()
         } else {
@@ -103,28 +100,34 @@ package final class GRPCServerStream: HTTP2Stream {
         }
     }
 
-    /// Sends a message of `size` bytes, less than 4 GiB, that `pool` produces while the client
-    /// receives it. Meanwhile, the stream is not writable, and further messages stay in memory.
-    package func send(size: Int, _ parts: any MessageParts, on pool: any BackgroundPool) {
+    /// Sends a message of `size` bytes, less than 4 GiB, that is produced while the client receives
+    /// it. Meanwhile, the stream is not writable.
+    ///
+    /// - Parameter pool: see `LongOutput.append`.
+    package func send(size: Int, _ parts: any MessageParts, on pool: (any BackgroundPool)?) {
         guard isOpen else { return }
-        if let longMessage {
-            var parts = parts
-            return Self.append(to: &longMessage.followers, size: size) { output in
-                while case let part = parts.next(), !part.isEmpty { output += part }
+        if let longOutput {
+            var head: [UInt8] = []
+            Self.appendHead(size: size, to: &head)
+            longOutput.append(head)
+        } else {
+            Self.appendHead(size: size, to: &output)
+            longOutput = LongOutput(for: memory.client, on: eventLoop) { [weak self] in
+                self?.outputChanged()
             }
         }
-        Self.appendHead(size: size, to: &output)
-        longMessage = LongMessage(parts, size: size, to: self, on: pool)
+        longOutput?.append(parts, on: pool)
         messageAdded()
     }
 
-    /// Replaces the output, which has been sent, by the next part of the long message.
-    private func takePart(of message: LongMessage) {
-        output = message.take()
+    /// Replaces the output, which has been sent, by the next part of `longOutput`. Returns false if
+    /// there is none.
+    private func takePart() -> Bool {
+        guard let part = longOutput?.take() else { return false }
+        output = part
         sentBytes = 0
-        guard message.isComplete else { return }
-        output += message.followers
-        longMessage = nil
+        if longOutput?.isComplete == true { longOutput = nil }
+        return true
     }
 
     /// Ends the call with success.
@@ -170,65 +173,56 @@ package final class GRPCServerStream: HTTP2Stream {
         contentSubtype.map { "application/grpc+\($0)" } ?? "application/grpc"
     }
 
-    /// Moves the request from the client's memory limit for requests in execution to its limit for
-    /// waiting requests, which does not affect flow control. A call that may wait indefinitely must
-    /// do this. Otherwise it could block the very request that it waits for.
-    ///
-    /// - Returns: false if the request does not fit. The caller must then end the call.
-    package func beginWaiting() -> Bool {
-        guard let (memory, bytes) = executing else { return true }
-        guard memory.addWaiting(bytes) else { return false }
-        releaseRequest()
-        waiting = (memory, bytes)
-        return true
+    /// Exempts the request from the limits that make other requests wait. A call that may wait
+    /// indefinitely must do this. Otherwise it could block the very request that it waits for.
+    package func beginWaiting() {
+        endExecution()
+        releaseReservation()
     }
 
-    private func releaseRequest() {
-        if let (memory, bytes) = executing { memory.add(-bytes, .requests) }
-        if let (memory, bytes) = waiting { memory.addWaiting(-bytes) }
-        executing = nil
-        waiting = nil
+    private func endExecution() {
+        if executingBytes > 0 { memory.client.addExecuting(-exchange(&executingBytes, with: 0)) }
     }
 
     private func end() {
         isFinished = true
-        releaseRequest()
+        endExecution()
         receiver = nil
         // Held and later input is discarded.
         dropHeldInput()
         keptBytes = 0
-        if collectedBytes > 0 {
-            framing = LengthPrefixedMessageReader()
-            release()
-        }
+        if !framing.isBetweenMessages { framing = LengthPrefixedMessageReader() }
+        release()
     }
 
     override func supply(_ frame: UnsafeMutableRawBufferPointer) -> Supply {
-        if let longMessage, sentBytes == output.count { takePart(of: longMessage) }
-        let count = min(output.count - sentBytes, frame.count)
-        if count > 0 {
-            output.withUnsafeBytes { bytes in
-                frame.copyMemory(
-                    from: UnsafeRawBufferPointer(rebasing: bytes[sentBytes..<(sentBytes + count)]))
+        defer { outputBytes = output.capacity }
+        var count = 0
+        while count < frame.count, sentBytes < output.count || takePart() {
+            let copied = output.withUnsafeBytes { bytes in
+                let part = UnsafeRawBufferPointer(
+                    rebasing: bytes[sentBytes...].prefix(frame.count - count))
+                UnsafeMutableRawBufferPointer(rebasing: frame[count...]).copyMemory(from: part)
+                return part.count
             }
-            sentBytes += count
+            sentBytes += copied
+            count += copied
         }
         let isAllSent = sentBytes == output.count
-        if isAllSent, isFinished, longMessage == nil { return .bytes(count, isLast: true) }
-        if count == 0 { return .nothingYet }
+        if isAllSent, isFinished, longOutput == nil { return .bytes(count, isLast: true) }
         discardSentBytes(isAllSent)
-        if wasFull, longMessage == nil, output.count - sentBytes <= HTTP2Limits.streamLowWater {
+        if wasFull, longOutput == nil, output.count - sentBytes <= memory.highWater / 4 {
             wasFull = false
             session?.becameWritable(self)
         }
-        return .bytes(count, isLast: false)
+        return count == 0 ? .nothingYet : .bytes(count, isLast: false)
     }
 
     private func discardSentBytes(_ isAllSent: Bool) {
         if isAllSent {
             output.removeAll(keepingCapacity: output.capacity <= Self.idleBytesKept)
             sentBytes = 0
-        } else if !isFinished, longMessage == nil,
+        } else if !isFinished, longOutput == nil,
             sentBytes >= max(Self.sentBytesKept, output.count / 2)
         {
             // Removing the sent bytes copies the rest, which pays only if more may be appended.
@@ -245,6 +239,8 @@ package final class GRPCServerStream: HTTP2Stream {
         }
         return true
     }
+
+    override var hasUnsentOutput: Bool { sentBytes < output.count || longOutput?.hasPart == true }
 
     override func becameWritable() { receiver?.streamBecameWritable() }
 
@@ -265,6 +261,7 @@ package final class GRPCServerStream: HTTP2Stream {
             let rest = input.suffix(held)
             // A slice retains the delivered bytes, which flow control no longer limits.
             heldInput = rest.startIndex > held ? ArraySlice(Array(rest)) : rest
+            countRequest()
             session.flushSoon()
         }
         reportEnd()
@@ -275,7 +272,9 @@ package final class GRPCServerStream: HTTP2Stream {
             session?.consume(bytes.count, id)
         } else {
             let held = isHeld ? bytes.count : feed(bytes)
-            if held > 0 { heldInput.append(contentsOf: bytes.suffix(held)) }
+            guard held > 0 else { return }
+            heldInput.append(contentsOf: bytes.suffix(held))
+            countRequest()
         }
     }
 
@@ -298,13 +297,10 @@ package final class GRPCServerStream: HTTP2Stream {
                 malformed(.tooLarge(size))
             }
         }
-        // If the request ends with this frame, its messages are served immediately.
-        if !setHeldBytes(framing.heldBytes + (requestIsEnding ? 0 : keptBytes)) {
-            isRejected = true
-            session.reset(self)
-        }
+        setHeldBytes(framing.heldBytes + keptBytes, of: framing.expectedBytes + keptBytes)
+        if hasReservation { framing.reserveWholeMessage() }
         let held = isHeld && !isFinished ? rest.count : 0
-        session.consume(bytes.count - held, id)
+        consume(bytes.count - held)
         return held
     }
 
@@ -319,12 +315,9 @@ package final class GRPCServerStream: HTTP2Stream {
         guard requestHasEnded, !isHeld, !hasReportedEnd, !isMalformed, !isFinished else { return }
         hasReportedEnd = true
         if framing.isBetweenMessages {
-            if keptBytes > 0, let memory = session?.info.memory {
-                memory.add(keptBytes, .requests)
-                executing = (memory, keptBytes)
-            }
-            keptBytes = 0
-            release()
+            executingBytes = exchange(&keptBytes, with: 0)
+            memory.client.addExecuting(executingBytes)
+            serveRequest()
             receiver?.requestEnded()
         } else {
             malformed(.truncated)
@@ -342,9 +335,10 @@ package final class GRPCServerStream: HTTP2Stream {
     override func closed() {
         let interrupted = receiver.take()
         isFinished = true
-        releaseRequest()
+        endExecution()
         output = []
-        longMessage.take()?.cancel()
+        longOutput = nil
+        framing = LengthPrefixedMessageReader()
         heldInput = []
         interrupted?.streamClosed()
     }

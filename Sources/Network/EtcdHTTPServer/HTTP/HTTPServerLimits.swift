@@ -21,10 +21,11 @@ enum HTTPServerLimits {
     /// The most memory that is reserved for a body because of its Content-Length, before the data
     /// arrives.
     static let bodyReserveMax = 64 << 10
-    /// `isWritable` becomes false when a connection has this many unsent bytes, and true again at
-    /// `outputLowWater`.
+    /// A channel is not writable from this many unsent bytes until a quarter of them are left.
     static let outputHighWater = 256 << 10
-    static let outputLowWater = 64 << 10
+    /// Replaces `outputHighWater` for clients. Their output waits where it takes the least memory,
+    /// such as in the database.
+    static let clientHighWater = 16 << 10
     /// The largest part of a body that is copied into the output buffer. Larger parts are written
     /// to the channel without a copy.
     static let copiedBodyMax = 16 << 10

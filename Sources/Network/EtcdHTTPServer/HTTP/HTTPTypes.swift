@@ -40,12 +40,12 @@ package final class ConnectionInfo: Sendable {
     package let commonName: String?
     package let memory: ClientMemory
 
-    /// - Parameter monitor: records the memory held for the connection.
+    /// - Parameter memory: the connection's account; `nil` for one without a limit.
     package init(
         remoteAddress: String, localAddress: String, isTLS: Bool = false,
-        commonName: String? = nil, monitor: ClientMemoryMonitor? = nil
+        commonName: String? = nil, memory: ClientMemory? = nil
     ) {
-        memory = ClientMemory(client: remoteAddress, monitor: monitor)
+        self.memory = memory ?? ClientMemory(client: remoteAddress)
         self.remoteAddress = remoteAddress
         self.localAddress = localAddress
         self.isTLS = isTLS
@@ -73,12 +73,11 @@ package protocol HTTPBodySink: AnyObject {
     func receive(_ chunk: ByteBuffer) -> EventLoopFuture<Void>
     /// The body is complete.
     func complete()
-    /// The connection was closed, or the body is malformed or exceeds the connection's memory
-    /// limit.
+    /// The connection was closed, or the body is malformed.
     func fail(_ error: any Error)
     /// The number of received bytes that the sink retains; 0 by default. They count against the
-    /// memory limits of the listener and of an HTTP/2 connection. While there are any, the request
-    /// counts as unfinished, and times out unless the client continues to send.
+    /// memory budget. While there are any, the request counts as unfinished, and times out unless
+    /// the client continues to send.
     var heldBytes: Int { get }
 }
 
@@ -134,10 +133,14 @@ package protocol HTTPResponder: AnyObject {
     func finish()
     /// Closes the connection or resets the HTTP/2 stream without finishing the response.
     func abort()
+    /// Announces that the response may wait indefinitely, as for a lock or an event. Other requests
+    /// then no longer wait for the memory of this one. Does nothing by default.
+    func beginWaiting()
 }
 
 extension HTTPResponder {
     package var acknowledgedBytes: UInt64 { 0 }
+    package func beginWaiting() {}
 
     package func startFinite(status: Int, headers: HTTPHeaders) {
         start(status: status, headers: headers)

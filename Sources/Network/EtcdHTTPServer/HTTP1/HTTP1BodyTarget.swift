@@ -6,8 +6,6 @@ import NIOCore
 package enum HTTPBodyError: Error, Sendable, Equatable {
     case connectionClosed
     case malformed
-    /// The requests of the connection exceed its memory limit.
-    case tooLarge
 }
 
 /// The destination of the body of an HTTP/1.1 request.

@@ -14,6 +14,8 @@ final class HTTP1Exchange: HTTPResponder {
     private(set) var state = State.waiting
     /// Output that waits until the responses to earlier requests have ended.
     var held = ByteBuffer()
+    /// The memory of the request, which its handler may retain until the response has ended.
+    var requestBytes = ConnectionMemory.requestBytes
     let isHEAD: Bool
     let isHTTP10: Bool
     /// Whether the client permits further requests on this connection.
@@ -127,6 +129,8 @@ final class HTTP1Exchange: HTTPResponder {
         if isChunked { session.write(for: self) { $0.writeStaticString("0\r\n\r\n") } }
         end(.finished)
     }
+
+    func beginWaiting() { session?.beginWaiting() }
 
     func abort() {
         guard session != nil, !isDone else { return }

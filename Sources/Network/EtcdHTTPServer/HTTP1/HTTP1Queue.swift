@@ -14,6 +14,7 @@ struct HTTP1Queue {
     /// Bytes of responses that wait for earlier ones.
     var heldBytes: Int { others.reduce(0) { $0 + $1.held.readableBytes } }
 
+    var requestBytes: Int { others.reduce(first?.requestBytes ?? 0) { $0 + $1.requestBytes } }
     var last: HTTP1Exchange? { others.isEmpty ? first : others.last }
 
     mutating func append(_ exchange: HTTP1Exchange) {

@@ -104,9 +104,11 @@ extension HTTP1Session {
         switch target {
         case .collector(let collector):
             guard collector.exchange.isOpen else { return }
+            collector.exchange.requestBytes += collector.body.readableBytes
             handler.handle(
                 collector.head, body: collector.body, responder: collector.exchange)
         case .sink(let sink):
+            exchanges.last?.requestBytes += sink.heldBytes
             sink.complete()
         case .discarding:
             break

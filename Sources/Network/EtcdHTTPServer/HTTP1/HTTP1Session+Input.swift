@@ -103,7 +103,9 @@ extension HTTP1Session {
 
     private func begin(_ head: HTTP1Head, isExclusive: Bool) {
         let exchange = HTTP1Exchange(session: self, head: head)
+        exchange.requestBytes += headBytes
         exchanges.append(exchange)
+        if exchanges.count == 1 { waitsIndefinitely = false }
         hasExclusive = isExclusive
         if head.expectation == .unknown {
             phase = .stopped
@@ -163,7 +165,9 @@ extension HTTP1Session {
     /// incomplete head arrives. If it fires while the head of a later request is incomplete, it is
     /// set again for the time that this request has left.
     func updateHeadTimeout() {
-        guard case .head = phase, waitingHead == nil, input.readableBytes > 0, mayParseHead else {
+        guard case .head = phase, waitingHead == nil, input.readableBytes > 0, mayParseHead,
+            !waitsForMemory
+        else {
             headSince = nil
             return
         }

@@ -5,16 +5,16 @@ import NIOCore
 extension HTTP1Session {
     func isWritable(_ exchange: HTTP1Exchange) -> Bool {
         guard exchanges.first === exchange else {
-            return exchange.held.readableBytes < HTTPServerLimits.outputHighWater
+            return exchange.held.readableBytes < memory.highWater
         }
-        return channelIsWritable && output.readableBytes < HTTPServerLimits.outputHighWater
+        return channelIsWritable && !isOutputFull
     }
 
     /// Appends to the output, or to `held` if earlier responses have not ended.
     func write(for exchange: HTTP1Exchange, _ body: (inout ByteBuffer) -> Void) {
         guard exchanges.first === exchange else {
             body(&exchange.held)
-            return
+            return countOutput()
         }
         // Moved out of `self` to avoid exclusivity checks and a copy on write.
         var buffer = output.capacity == 0 ? loop.takeBuffer() : output
@@ -28,7 +28,7 @@ extension HTTP1Session {
     func writeLarge(_ part: ByteBuffer, for exchange: HTTP1Exchange) {
         guard exchanges.first === exchange else {
             exchange.held.writeImmutableBuffer(part)
-            return
+            return countOutput()
         }
         writeLarge(part)
     }

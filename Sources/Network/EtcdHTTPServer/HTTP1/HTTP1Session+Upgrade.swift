@@ -20,7 +20,8 @@ extension HTTP1Session {
         exchange.detach()
         exchanges.removeFirst()
         let rest = input
-        let session = WebSocketSession(loop: loop, plan: plan, output: output, isReading: isReading)
+        let session = WebSocketSession(
+            loop: loop, memory: info.memory, plan: plan, output: output, isReading: isReading)
         input = ByteBuffer()
         output = ByteBuffer()
         let pipeline = context.pipeline.syncOperations

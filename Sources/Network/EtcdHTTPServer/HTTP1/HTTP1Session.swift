@@ -4,6 +4,7 @@
 //  no request is in flight, so that a pipelining client reads its own writes.
 
 import NIOCore
+import RuntimeCore
 
 final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     enum Phase {
@@ -40,7 +41,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     init(loop: ListenerLoop, handler: any HTTPHandler, info: ConnectionInfo) {
         self.handler = handler
         self.info = info
-        super.init(loop: loop)
+        super.init(loop: loop, memory: info.memory)
     }
 
     override func handlerAdded(context: ChannelHandlerContext) {
@@ -56,7 +57,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         guard !isProcessing else { return }
         isProcessing = true
         while closing == .no, context != nil, step() {
-            if output.readableBytes >= HTTPServerLimits.outputHighWater { flush() }
+            if isOutputFull { flush() }
         }
         isProcessing = false
         reportHeldBytes()
@@ -74,7 +75,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     /// that a disconnected client is detected.
     override var mustNotRead: Bool {
         guard closing == .no else { return false }
-        if sinkIsBusy || waitingHead != nil { return true }
+        if sinkIsBusy || waitsForMemory || waitingHead != nil { return true }
         if case .head = phase, input.readableBytes > 0 { return !mayParseHead }
         return false
     }
@@ -103,7 +104,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         let delay = TimeAmount.milliseconds(HTTPServerLimits.halfClosedMilliseconds)
         loop.eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in
             guard let self, closing == .no else { return }
-            if exchanges.first === waiting, channelIsWritable {
+            if exchanges.first === waiting, waiting.state == .waiting, channelIsWritable {
                 closeNow()
             } else {
                 closeUnlessRespondedSoon()
@@ -122,8 +123,22 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         }
     }
 
-    override var awaitsClient: Bool {
+    override var missingBytes: Int? {
         switch phase {
+        case .body(let decoder, .collector): decoder.remaining
+        // A sink need not hold its whole body.
+        case .body(let decoder, _):
+            decoder.remaining.map { min($0, ConnectionMemory.unstatedRequestBytes) }
+        case .head, .stopped: nil
+        }
+    }
+
+    override var servedBytes: Int { exchanges.requestBytes }
+    override var heldOutputBytes: Int { exchanges.heldBytes }
+
+    override var awaitsClient: Bool {
+        if waitsForMemory { return false }
+        return switch phase {
         case .head: waitingHead == nil && mayParseHead
         case .body(_, .collector): true
         // A sink that holds nothing may be a stream between two messages.

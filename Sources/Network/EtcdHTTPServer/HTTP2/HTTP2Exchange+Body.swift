@@ -44,7 +44,7 @@ extension HTTP2Exchange {
                 sink.complete()
             } else {
                 body = .sink(sink)
-                _ = setHeldBytes(sink.heldBytes)
+                setHeldBytes(sink.heldBytes)
                 session.sendContinue(self)
             }
         }
@@ -52,25 +52,29 @@ extension HTTP2Exchange {
 
     /// Handles a received part of the body.
     func take(_ bytes: UnsafeRawBufferPointer) {
-        guard let session else { return }
         switch body {
         case .discarding:
-            session.consume(bytes.count, id)
+            consume(bytes.count)
         case .collector(var collected, let maximum):
-            session.consume(bytes.count, id)
+            defer { consume(bytes.count) }
             // Keeps `collected` the only reference, so that appending does not copy.
             body = .discarding
             let count = collected.readableBytes + bytes.count
-            guard count <= maximum, setHeldBytes(count) else {
+            guard count <= maximum else {
                 release()
-                respondTooLarge()
-                return
+                return respondTooLarge()
             }
+            let stated = remainingLength.map { count + min($0, maximum - count) }
+            setHeldBytes(
+                count,
+                of: stated.map { ConnectionMemory.bodyCopies * $0 }
+                    ?? ConnectionMemory.unstatedRequestBytes)
             collected.writeBytes(bytes)
             body = .collector(collected, maximum: maximum)
         case .sink:
             keep(bytes)
             feedSink()
+            countRequest()
         }
     }
 
@@ -94,8 +98,8 @@ extension HTTP2Exchange {
             break
         case .collector(let collected, _):
             body = .discarding
-            release()
-            guard isOpen, let request else { return }
+            guard isOpen, let request else { return release() }
+            serveRequest()
             session.handler.handle(request, body: collected, responder: self)
         case .sink(let sink):
             guard !sinkIsBusy, waitingParts.isEmpty else { return }
@@ -105,8 +109,8 @@ extension HTTP2Exchange {
 
     private func complete(_ sink: any HTTPBodySink) {
         body = .discarding
+        serveRequest()
         sink.complete()
-        _ = setHeldBytes(sink.heldBytes)
     }
 
     /// Passes one part at a time to the sink. The flow-control window is extended when the sink has
@@ -136,20 +140,11 @@ extension HTTP2Exchange {
         sinkIsBusy = false
         bytesInSink = 0
         if let session {
-            session.consume(count, id)
+            setHeldBytes(sink.heldBytes)
+            consume(count)
             session.flushSoon()
-            guard setHeldBytes(sink.heldBytes) else { return reject(sink) }
         }
         feedSink()
-    }
-
-    /// The connection exceeds its memory limit. Sends 413, or resets the stream if a response has
-    /// begun.
-    private func reject(_ sink: any HTTPBodySink) {
-        body = .discarding
-        release()
-        if state == .waiting { respondTooLarge() } else { abort() }
-        sink.fail(HTTPBodyError.tooLarge)
     }
 
     private func respondTooLarge() {

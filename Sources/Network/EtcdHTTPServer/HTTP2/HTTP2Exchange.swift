@@ -29,7 +29,6 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
 
     // The response.
     private var parts = CircularBuffer<ByteBuffer>(initialCapacity: 0)
-    private var unsentBytes = 0
     private var wasFull = false
     private var isHEAD: Bool { fields.method == "HEAD" }
 
@@ -45,7 +44,7 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
 
     var isWritable: Bool {
         guard isOpen else { return false }
-        if unsentBytes < HTTP2Limits.streamHighWater { return true }
+        if outputBytes < memory.highWater { return true }
         wasFull = true
         return false
     }
@@ -59,7 +58,6 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
         let allowsBody = HTTPStatus.allowsBody(status)
         let sendsBody = allowsBody && !isHEAD && body.readableBytes > 0
         if sendsBody { append(body) }
-        holdResponse(bytes: unsentBytes)
         session.submitHead(
             self, status: status, headers: headers,
             contentLength: allowsBody ? body.readableBytes : nil, hasBody: sendsBody)
@@ -91,6 +89,8 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
         outputChanged()
     }
 
+    func beginWaiting() { releaseReservation() }
+
     func abort() {
         guard let session, state != .finished else { return }
         state = .finished
@@ -119,6 +119,7 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
 
     override func requestEnded() { finishBody() }
 
+    override var hasUnsentOutput: Bool { !parts.isEmpty }
     override var awaitsClient: Bool { !sinkIsBusy && super.awaitsClient }
 
     override var canDiscardRest: Bool {
@@ -133,7 +134,7 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
 
     /// Queues a part of the response body. Joins small parts, which share a frame anyway.
     private func append(_ part: ByteBuffer) {
-        unsentBytes += part.readableBytes
+        outputBytes += part.readableBytes
         if part.readableBytes < 1_024, let last = parts.last?.readableBytes, last < 8_192 {
             _ = parts.modify(parts.index(before: parts.endIndex)) { $0.writeImmutableBuffer(part) }
         } else {
@@ -153,8 +154,8 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
             filled += count
             if parts[parts.startIndex].readableBytes == 0 { parts.removeFirst() }
         }
-        unsentBytes -= filled
-        if wasFull, unsentBytes <= HTTP2Limits.streamLowWater, onWritable != nil {
+        outputBytes -= filled
+        if wasFull, outputBytes <= memory.highWater / 4, onWritable != nil {
             wasFull = false
             session?.becameWritable(self)
         }

@@ -7,8 +7,6 @@ import NIOCore
 package struct HTTP2Settings: Sendable {
     /// Maximum concurrent requests of one connection.
     package var concurrentStreams = HTTP2Limits.concurrentStreams
-    /// Maximum bytes of incomplete requests held for one connection.
-    package var collectedBytesMax = HTTP2Limits.collectedBytesMax
     /// Minimum interval of a client's pings while it has open requests.
     package var clientPingMilliseconds: UInt64 = 5_000
     /// Whether `clientPingMilliseconds` also applies to TLS connections. etcd ports that serve both

@@ -6,10 +6,6 @@ enum HTTP2Limits {
     /// The maximum number of open streams of one connection. etcd has no limit; this one only stops
     /// faulty clients.
     static let concurrentStreams: UInt32 = 65_536
-    /// The maximum size of all incomplete requests that one connection holds.
-    static let collectedBytesMax = 256 << 20
-    /// The memory of a stream without its fields and body.
-    static let streamBytes = 1 << 10
     /// Input bytes that libnghttp2 processes between two checks of the connection's work budget
     /// and rate limit: about 80 of the shortest gRPC messages that clients send.
     static let sliceBytes = 2 << 10
@@ -18,6 +14,9 @@ enum HTTP2Limits {
     /// have to grow by copying for each write, which took a quarter of the CPU time of long
     /// responses.
     static let writtenBytes = 96 << 10
+    /// Replaces `writtenBytes` while memory is scarce. A slow client then keeps a buffer of half
+    /// the size.
+    static let scarceWrittenBytes = 40 << 10
     /// The work that a connection may do before it yields to the other connections of its event
     /// loop. One received gRPC message or one stream reset counts as 1. The whole budget takes
     /// about 0.2 ms.
@@ -31,8 +30,4 @@ enum HTTP2Limits {
     static let yieldDelay = TimeAmount.microseconds(5)
     /// Body parts that wait for a slow handler are joined up to this size.
     static let joinedPartBytes = 16 << 10
-    /// `isWritable` becomes false when a stream has this many unsent body bytes, and true again at
-    /// `streamLowWater`.
-    static let streamHighWater = 256 << 10
-    static let streamLowWater = 64 << 10
 }

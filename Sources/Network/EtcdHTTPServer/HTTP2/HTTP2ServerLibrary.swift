@@ -10,7 +10,9 @@ enum HTTP2ServerLibrary {
             owner.loop.settings.http2.concurrentStreams, HTTP2Limits.concurrentStreams)
         return HTTP2Library.makeSession(
             nghttp2_session_server_new2, owner: owner, install: install,
-            setting: (NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, streams)
+            setting: (NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, streams),
+            streamWindow: owner.loop.settings.servesClients
+                ? HTTP2Library.narrowWindow : HTTP2Library.window
         ) { options in
             // `HTTP2FieldCheck` and `HTTP2Stream.accepts` replace the checks that this disables.
             nghttp2_option_set_no_http_messaging(options, 1)
@@ -93,6 +95,8 @@ enum HTTP2ServerLibrary {
             }
         case NGHTTP2_DATA.rawValue where ends:
             if let stream = HTTP2Session.stream(session, id) { owner.bodyComplete(stream) }
+        case NGHTTP2_SETTINGS.rawValue where frame.hd.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0:
+            owner.settingsAcknowledged()
         case NGHTTP2_GOAWAY.rawValue: owner.goAwayReceived()
         case NGHTTP2_RST_STREAM.rawValue: owner.work += 1
         case NGHTTP2_PING.rawValue:

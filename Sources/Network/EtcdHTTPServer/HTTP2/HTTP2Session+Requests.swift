@@ -1,6 +1,7 @@
 //  Passes the requests of an HTTP/2 connection to the streams that serve them.
 
 import CNGHTTP2
+import EtcdNet
 import NIOCore
 import RuntimeCore
 
@@ -30,10 +31,12 @@ extension HTTP2Session {
             exchange.remainingLength = fieldCheck.statedLength
             add(exchange)
             exchange.requestHasEnded = endsStream
-            let before = streamBytes
+            let before = memory.outputBytes
             exchange.begin(endsStream: endsStream)
             // Long responses spend the work budget, so that the limit of memory applies in time.
-            work += max(0, streamBytes - before) * HTTP2Limits.outputWork / HTTP2Limits.writtenBytes
+            work +=
+                max(0, memory.outputBytes - before) * HTTP2Limits.outputWork
+                / HTTP2Limits.writtenBytes
         }
     }
 
@@ -62,6 +65,7 @@ extension HTTP2Session {
             return reject(stream)
         }
         receivedBodyBytes += bytes.count
+        memory.transferredBytes += bytes.count
         stream.requestIsEnding = endsStream
         stream.received(bytes)
     }
@@ -87,11 +91,11 @@ extension HTTP2Session {
     }
 
     /// Extends the connection's flow-control window, but not while the client's requests in
-    /// execution exceed their memory limit. Reading continues meanwhile, because the client may
+    /// execution exceed their limit. Reading continues meanwhile, because the client may
     /// acknowledge responses or cancel requests.
-    private func extendWindow(by count: Int) {
+    func extendWindow(by count: Int) {
         guard count > 0, context != nil else { return }
-        guard info.memory.isExceeded(.requests) else {
+        guard info.memory.executesTooMuch else {
             nghttp2_session_consume_connection(session, count)
             return
         }
@@ -100,6 +104,40 @@ extension HTTP2Session {
         if isWaiting { return }
         let owner = NIOLoopBound(self, eventLoop: loop.eventLoop)
         info.memory.whenRequestsFit { owner.eventLoop.execute { owner.value.releaseWindow() } }
+    }
+
+    /// Returns `count` bytes to the flow-control window of one stream only.
+    func extendWindow(of streamID: Int32, by count: Int) {
+        nghttp2_session_consume_stream(session, streamID, count)
+        flushSoon()
+    }
+
+    /// Chooses the flow-control window of new streams, after a large request has begun.
+    ///
+    /// With the narrow window, a large request cannot arrive before its memory is reserved, but
+    /// takes one more round trip. So a connection gets the wide window after its first large
+    /// request, and keeps it until a request has to wait.
+    func chooseWindow(isWide: Bool) {
+        guard isWide != (wideWindow != nil) else { return }
+        let budget = loop.settings.budget
+        if isWide {
+            guard !budget.isScarce(.requests),
+                let window = MemoryBudget.WideWindow(Int(HTTP2Library.window), in: budget)
+            else { return }
+            wideWindow = window
+        } else {
+            wideWindow = nil
+        }
+        var setting = nghttp2_settings_entry(
+            settings_id: Int32(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue),
+            value: UInt32(isWide ? HTTP2Library.window : HTTP2Library.narrowWindow))
+        nghttp2_submit_settings(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), &setting, 1)
+    }
+
+    /// Sends the window updates that a narrower window has made due. libnghttp2 does that by
+    /// itself only since 1.48.
+    func settingsAcknowledged() {
+        for stream in streams { extendWindow(of: stream.id, by: 0) }
     }
 
     private func releaseWindow() {

@@ -50,6 +50,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     let handler: any HTTPHandler
     let grpcHandler: (any GRPCServerHandler)?
     let info: ConnectionInfo
+    let memory: ConnectionMemory
     /// The fields of the request whose head is arriving.
     let fields = RequestFields()
     var fieldCheck = HTTP2FieldCheck()
@@ -58,13 +59,12 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     /// The libnghttp2 session; freed with this object, never inside one of its callbacks.
     private(set) var session: OpaquePointer?
     /// Open streams, in no particular order.
-    private var streams: [HTTP2Stream] = []
+    private(set) var streams: [HTTP2Stream] = []
     var hasStreams: Bool { !streams.isEmpty }
-    /// Held bytes of incomplete requests, counted by the streams (`HTTP2Stream.setHeldBytes`).
-    var collectedBytes = 0
-    let collectedBytesMax: Int
-    /// Held bytes of heads and responses (`HTTP2Stream.expectEnd`, `holdResponse`).
-    var streamBytes = 0
+    /// The number of streams whose requests are unfinished (`HTTP2Stream.isUnfinished`).
+    var unfinishedStreams = 0
+    /// Set while new streams begin with the full flow-control window, not with the narrow one.
+    var wideWindow: MemoryBudget.WideWindow?
     /// The total of received body bytes. It measures the progress of unfinished requests, so pings
     /// and other frames do not count.
     var receivedBodyBytes = 0
@@ -77,7 +77,18 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     /// Input that waits for the end of the event loop iteration, or of a pause.
     private var input = ByteBuffer()
     private var output = ByteBuffer()
+    /// The size at which `output` is sent. It is fixed for each buffer, because one that became
+    /// full without spending work would leave the remaining output unscheduled.
+    private var writtenBytes = HTTP2Limits.writtenBytes
     private var writer: SocketWriter?
+    /// The memory of the output that waits in the channel and in the kernel, and that of an
+    /// incomplete header block.
+    private var queuedBytes = 0 {
+        didSet { memory.outputBytes += queuedBytes - oldValue }
+    }
+    private var blockBytes = 0 {
+        didSet { memory.heldBytes += blockBytes - oldValue }
+    }
     private var phase = Phase.serving
     private var inputState = InputState.flowing
     private var flushState = FlushState.idle
@@ -95,7 +106,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         self.info = info
         grpcHandler = handler.grpcHandler
         let settings = loop.settings.http2
-        collectedBytesMax = settings.collectedBytesMax
+        memory = ConnectionMemory(info.memory)
         clientPings = ClientPings(shortestMilliseconds: settings.clientPingMilliseconds)
         serverPings = ServerPings(settings, now: .now())
         session = HTTP2ServerLibrary.makeSession(owner: self)
@@ -115,6 +126,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         if !info.isTLS { writer = SocketWriter(context.channel) }
+        loop.charge(ConnectionMemory.http2Bytes, to: info.memory, untilCloseOf: context.channel)
         loop.add(self)
         if session == nil { return closeNow() }
         flushSoon()
@@ -191,6 +203,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         if channelIsWritable {
+            queuedBytes = 0
             if holdsRead { read(context: context) }
             flushSoon()
         }
@@ -220,8 +233,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         while sendOutput(), !isBudgetSpent {}
         let endState = exchange(&flushState, with: .idle)
         guard !isClosing else { return }
+        blockBytes = openBlockBytes
         loop.unfinished.update(
-            self, bytes: collectedBytes + streamBytes + openBlockBytes,
+            self, hasRequests: unfinishedStreams > 0 || blockBytes > 0,
             receivedBytes: receivedBodyBytes)
         if holdsRead { read(context: context) }
         defer { work = 0 }
@@ -238,10 +252,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     }
 
     /// Collects libnghttp2's output while the channel is writable and the work budget lasts. Sends
-    /// the output whenever it reaches `HTTP2Limits.writtenBytes`, and leaves the last part for
-    /// `flush`.
+    /// the output whenever it fills a buffer, and leaves the last part for `flush`.
     func prepareOutput() {
-        while channelIsWritable, !isClosing, output.readableBytes < HTTP2Limits.writtenBytes,
+        while channelIsWritable, !isClosing, !isOutputFull,
             nghttp2_session_want_write(session) != 0
         {
             var bytes: UnsafePointer<UInt8>?
@@ -250,13 +263,19 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
                 if count < 0 { advance(to: .failed) }
                 break
             }
-            if output.capacity == 0 { output = loop.takeBuffer() }
+            if output.capacity == 0 {
+                output = loop.takeBuffer()
+                let isScarce = memory.client.budget.isScarce(.responses)
+                writtenBytes = isScarce ? HTTP2Limits.scarceWrittenBytes : HTTP2Limits.writtenBytes
+            }
             output.writeBytes(UnsafeRawBufferPointer(start: bytes, count: count))
-            guard output.readableBytes >= HTTP2Limits.writtenBytes else { continue }
+            guard isOutputFull else { continue }
             work += HTTP2Limits.outputWork
             if !isBudgetSpent { send() }
         }
     }
+
+    private var isOutputFull: Bool { output.readableBytes >= writtenBytes }
 
     /// Sends the output. Returns true if streams were notified that they are writable, and may have
     /// added more.
@@ -277,7 +296,12 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         } else {
             context.writeAndFlush(wrapOutboundOut(buffer), promise: nil)
         }
-        loop.recycle(buffer)
+        memory.transferredBytes += buffer.readableBytes
+        if channelIsWritable {
+            loop.recycle(buffer)
+        } else {
+            queuedBytes += buffer.capacity + TCPOptions.unsentBytesMax
+        }
     }
 
     func becameWritable(_ stream: HTTP2Stream) { writableStreams.append(stream) }
@@ -298,6 +322,20 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
             return false
         }
         return openBlockBytes > 0 || streams.contains { $0.awaitsClient }
+    }
+
+    func checkProgress() -> Bool {
+        guard let context else { return false }
+        let awaitsClient =
+            !channelIsWritable || unfinishedStreams > 0 && awaitsClient
+            || info.memory.bytes(of: .responses) > 0 && streams.contains { $0.hasUnsentOutput }
+        memory.checkProgress(of: context.channel, awaitsClient: awaitsClient)
+        // The progress of other streams must not keep the memory of stalled uploads.
+        if info.memory.bytes(of: .requests) > 0, self.awaitsClient {
+            let stalled = streams.reduce(0) { $0 + $1.checkUpload() }
+            if stalled > info.memory.bytes(of: .requests) / 2 { info.memory.isStalled = true }
+        }
+        return info.memory.isStalled
     }
 
     /// Resets the streams whose requests are unfinished. Closes the whole connection if there are
@@ -404,7 +442,10 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         pauseTimer = nil
         input = ByteBuffer()
         loop.remove(self)
-        loop.unfinished.update(self, bytes: 0, receivedBytes: receivedBodyBytes)
+        loop.unfinished.update(self, hasRequests: false, receivedBytes: receivedBodyBytes)
+        wideWindow = nil
+        queuedBytes = 0
+        blockBytes = 0
         while let stream = streams.last {
             remove(stream)
             stream.close()
@@ -418,6 +459,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     func add(_ stream: HTTP2Stream) {
         stream.position = streams.count
         streams.append(stream)
+        stream.countRequest()
         nghttp2_session_set_stream_user_data(
             session, stream.id, Unmanaged.passUnretained(stream).toOpaque())
     }

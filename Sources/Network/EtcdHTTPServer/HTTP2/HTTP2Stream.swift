@@ -1,7 +1,9 @@
 //  The base class of HTTP/2 streams: their registration with the connection, and the methods that
 //  libnghttp2's callbacks use.
 
+import EtcdNet
 package import NIOCore
+import RuntimeCore
 
 /// A request and its response. Use on the event loop of its connection only. The session retains it
 /// until the stream closes. Subclasses: `HTTP2Exchange` and `GRPCServerStream`.
@@ -22,12 +24,28 @@ package class HTTP2Stream {
     private(set) final var isDiscardingRest = false
     /// Remaining bytes of the request's Content-Length; `nil` without one.
     final var remainingLength: Int?
-    /// Held bytes of the request, which count against the connection's limit.
+    /// Whether the handler still waits for the end of the request. Such a request has had no effect
+    /// yet.
+    private(set) final var isUnserved = false
+
+    final let memory: ConnectionMemory
+    /// The memory of the stream and of its request head.
+    private final let headBytes: Int
+    /// The held bytes of an unfinished request or message.
     private(set) final var collectedBytes = 0
-    /// The memory charged for the request head while the handler waits for the end of the request.
-    private final var headBytes = 0
-    /// The bytes that a complete response is charged with until it has been sent.
-    private final var responseBytes = 0
+    /// The bytes of a complete request, which its handler may retain until it responds.
+    private(set) final var servedBytes = 0
+    /// The memory of a large request, from its first bytes until its response.
+    private final var upload: MemoryReservation?
+    private final var uploadProgress = StallTimer()
+    /// The bytes that return to the stream's flow-control window when `upload` no longer waits.
+    private final var withheldBytes = 0
+    /// What `countRequest` has added to the totals of the connection.
+    private final var counted = (bytes: 0, unfinished: 0)
+    /// The memory of the unsent response.
+    final var outputBytes = 0 {
+        didSet { memory.outputBytes += outputBytes - oldValue }
+    }
     /// Whether libnghttp2 has deferred the response body because there was no output.
     final var isWaitingForOutput = false
 
@@ -35,6 +53,10 @@ package class HTTP2Stream {
         self.id = id
         self.session = session
         loop = session.loop
+        memory = session.memory
+        headBytes =
+            ConnectionMemory.requestBytes
+            + min(session.headerLimiter.blockBytes, HTTP2Library.headerListBytes)
     }
 
     package final var eventLoop: any EventLoop { loop.eventLoop }
@@ -54,7 +76,7 @@ package class HTTP2Stream {
     func submitTrailers(_ session: HTTP2Session) -> Bool { false }
 
     /// Handles a part of the request body. Must return its bytes to the flow-control window after
-    /// processing (`HTTP2Session.consume`).
+    /// processing (`consume`).
     func received(_ bytes: UnsafeRawBufferPointer) {}
 
     /// Handles the end of the request.
@@ -68,33 +90,25 @@ package class HTTP2Stream {
 
     /// Bytes that will not be processed, and have not been returned to the flow-control window.
     var abandonedBytes: Int { 0 }
+    /// Whether a part of the response waits for the client.
+    var hasUnsentOutput: Bool { false }
 
     // MARK: Unfinished requests
 
-    /// Marks the request as unfinished: it is served only after its end, so the limits for
-    /// unfinished requests apply. Call it while the head is passed to the handler.
+    /// Marks the request as unfinished: it is served only after its end, so the timeout of
+    /// unfinished requests applies. Call it while the head is passed to the handler.
     package final func expectEnd() {
-        guard let session, !requestHasEnded, headBytes == 0 else { return }
-        headBytes = HTTP2Limits.streamBytes + session.headerLimiter.blockBytes
-        session.streamBytes += headBytes
+        isUnserved = !requestHasEnded
+        countRequest()
     }
 
-    /// Charges a complete response to the connection's memory until the stream closes, because a
-    /// client can send thousands of requests and read no response. A long response is charged only
-    /// up to `HTTP2Limits.streamHighWater`, so that its client may read it slowly.
-    final func holdResponse(bytes: Int) {
-        responseBytes = HTTP2Limits.streamBytes + min(bytes, HTTP2Limits.streamHighWater)
-        session?.streamBytes += responseBytes
+    /// Whether the stream holds a part of a request, and lacks the rest.
+    final var isUnfinished: Bool {
+        !requestHasEnded && (isDiscardingRest || isUnserved || collectedBytes > 0)
     }
 
-    /// Whether the handler still waits for the end of the request. Such a request has had no effect
-    /// yet.
-    final var isUnserved: Bool { headBytes > 0 }
-
-    /// Whether the stream holds a part of a request, and the client has yet to send the rest.
-    var awaitsClient: Bool {
-        !requestHasEnded && (isDiscardingRest || headBytes + collectedBytes > 0)
-    }
+    /// Whether the request is unfinished, and the client may send the rest.
+    var awaitsClient: Bool { isUnfinished && upload?.isWaiting != true }
 
     /// Whether the rest of the request may be read and discarded: the client is sending it, and the
     /// handler does not need it.
@@ -103,8 +117,91 @@ package class HTTP2Stream {
     /// Keeps the stream open after its response, within the limits of unfinished requests.
     final func discardRest() {
         isDiscardingRest = true
-        session?.streamBytes -= responseBytes
-        holdResponse(bytes: 0)
+        countRequest()
+    }
+
+    // MARK: Memory of the request
+
+    /// Sets the held bytes of the unfinished request. Once they are many, memory is reserved for
+    /// the whole request, and the client can fill only the current window until that succeeds.
+    ///
+    /// - Parameter expected: the memory of the whole request.
+    final func setHeldBytes(_ count: Int, of expected: Int = ConnectionMemory.unstatedRequestBytes)
+    {
+        collectedBytes = count
+        if count == 0, servedBytes == 0 {
+            releaseReservation()
+        } else if count > MemoryBudget.smallBytes, upload == nil, !requestIsEnding,
+            loop.settings.servesClients
+        {
+            let upload = MemoryReservation(expected, .requests, for: memory.client, on: eventLoop) {
+                [weak self] in self?.admitUpload()
+            }
+            self.upload = upload
+            session?.chooseWindow(isWide: !upload.isWaiting)
+            if !upload.isWaiting { admitUpload() }
+        }
+        countRequest()
+    }
+
+    /// Notes that the collected request is complete, and is passed to its handler.
+    final func serveRequest() {
+        servedBytes = exchange(&collectedBytes, with: 0)
+        if upload?.isWaiting == true { releaseReservation() }
+        countRequest()
+    }
+
+    /// Releases the memory of the request.
+    final func release() {
+        servedBytes = 0
+        setHeldBytes(0)
+    }
+
+    /// Lets the request count as memory of the connection, for which nobody waits.
+    final func releaseReservation() {
+        guard upload.take() != nil else { return }
+        session?.extendWindow(of: id, by: exchange(&withheldBytes, with: 0))
+        countRequest()
+    }
+
+    /// Whether the memory for the whole request is reserved.
+    final var hasReservation: Bool { upload?.isWaiting == false }
+
+    /// Returns the reserved bytes if the request has stalled, and otherwise 0. Call it once a
+    /// second.
+    final func checkUpload() -> Int {
+        let reserved = upload?.grantedBytes ?? 0
+        let bytes = reserved > 0 && awaitsClient ? collectedBytes : nil
+        return uploadProgress.tick(bytes: bytes, reservedBytes: reserved) ? reserved : 0
+    }
+
+    private final func admitUpload() {
+        guard let session else { return }
+        HTTP2Library.widenWindow(of: id, in: session.session)
+        session.extendWindow(of: id, by: exchange(&withheldBytes, with: 0))
+        countRequest()
+    }
+
+    /// Returns processed bytes to the flow-control windows. The connection gets them even while
+    /// this request waits for memory, so that its keep-alives and small requests go on.
+    final func consume(_ count: Int) {
+        guard let session else { return }
+        guard upload?.isWaiting == true else { return session.consume(count, id) }
+        withheldBytes += count
+        session.extendWindow(by: count)
+    }
+
+    /// Brings the totals of the connection up to date.
+    final func countRequest() {
+        let body = collectedBytes + servedBytes + abandonedBytes - (upload?.grantedBytes ?? 0)
+        count(bytes: headBytes + max(0, body), unfinished: isUnfinished ? 1 : 0)
+    }
+
+    private final func count(bytes: Int, unfinished: Int) {
+        guard counted != (bytes, unfinished), let session else { return }
+        memory.heldBytes += bytes - counted.bytes
+        session.unfinishedStreams += unfinished - counted.unfinished
+        counted = (bytes, unfinished)
     }
 
     // MARK: called by the session
@@ -116,32 +213,20 @@ package class HTTP2Stream {
         return count <= remainingLength
     }
 
-    /// Sets the number of held bytes of the request. Returns false if it has grown and the
-    /// connection exceeds its limit.
-    final func setHeldBytes(_ count: Int) -> Bool {
-        let growth = count - collectedBytes
-        guard growth != 0, let session else { return true }
-        collectedBytes = count
-        session.collectedBytes += growth
-        return growth < 0 || session.collectedBytes <= session.collectedBytesMax
-    }
-
-    /// Sets the number of held bytes to 0.
-    final func release() { _ = setHeldBytes(0) }
-
     final func endRequest() {
         guard !requestHasEnded else { return }
         requestHasEnded = true
-        session?.streamBytes -= headBytes
-        headBytes = 0
+        isUnserved = false
+        countRequest()
         requestEnded()
     }
 
     final func close() {
-        guard let owner = session else { return }
-        release()
-        owner.streamBytes -= headBytes + responseBytes
+        guard session != nil else { return }
+        count(bytes: 0, unfinished: 0)
         session = nil
+        upload = nil
+        outputBytes = 0
         closed()
     }
 

@@ -3,6 +3,7 @@
 
 import EtcdNet
 import NIOCore
+import RuntimeCore
 
 /// The base class of the handlers of HTTP/1.1 and WebSocket connections. Use on `loop` only. NIO
 /// calls only the handler methods that this class declares, and their overrides. It does not call a
@@ -16,6 +17,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
     enum Closing { case no, afterFlush, lastWrite, lingering, closed }
 
     final let loop: ListenerLoop
+    final let memory: ConnectionMemory
     final var context: ChannelHandlerContext?
     final var closing = Closing.no
     /// Whether to half-close first after the last write: closing immediately could reset the
@@ -30,14 +32,26 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
     /// Whether the receiver of a body or message is not ready for more.
     final var sinkIsBusy = false
     private final var receivedBytes = 0
+    /// The memory of a large request, from its first bytes until its response.
+    private final var upload: MemoryReservation?
+    /// Whether `beginWaiting` has been called for the current request.
+    final var waitsIndefinitely = false
 
     // Output.
     final var output = ByteBuffer()
     final var hasUnflushedWrites = false
     final var channelIsWritable = true
     private final var isQueuedForFlush = false
+    /// The bytes that were written to the channel since the last flush. Behind TLS, the channel's
+    /// writability does not reflect them.
+    private final var unflushedBytes = 0
+    /// The memory of the buffers that the channel may still hold.
+    private final var queuedBytes = 0
 
-    init(loop: ListenerLoop) { self.loop = loop }
+    init(loop: ListenerLoop, memory: ClientMemory) {
+        self.loop = loop
+        self.memory = ConnectionMemory(memory)
+    }
 
     /// Processes `input` as far as possible. Callable at any time on the event loop.
     func process() {}
@@ -65,25 +79,61 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         loop.remove(self)
         reportHeldBytes()
         output = ByteBuffer()
+        countOutput()
     }
 
     // MARK: Unfinished requests
 
     /// The memory of the unfinished request, without `input`.
     var requestBytes: Int { 0 }
-
+    /// The bytes that the unfinished request still lacks; `nil` if that is not known.
+    var missingBytes: Int? { nil }
+    /// The memory of the complete requests that have no complete response.
+    var servedBytes: Int { 0 }
+    final var waitsForMemory: Bool { upload?.isWaiting == true }
     var awaitsClient: Bool { false }
 
     func dropUnfinished() { closeNow() }
 
     final var clientAddress: String { context?.channel.remoteAddress?.endpointText ?? "" }
 
-    /// Reports the memory of the unfinished request to the event loop's `UnfinishedRequests`. Call
+    /// Reports the requests to the memory budget and to the event loop's `UnfinishedRequests`. Call
     /// it after input was processed or discarded.
     final func reportHeldBytes() {
+        let isOpen = closing == .no
+        let unfinished = isOpen ? requestBytes + input.readableBytes : 0
+        let served = isOpen ? servedBytes : 0
+        if unfinished > MemoryBudget.smallBytes {
+            if upload == nil, loop.settings.servesClients { reserveMemory(received: unfinished) }
+        } else if served <= MemoryBudget.smallBytes || waitsForMemory || waitsIndefinitely {
+            upload = nil
+        }
+        let spare = isOpen && input.readableBytes > 0 ? input.capacity - input.readableBytes : 0
+        memory.heldBytes = max(0, unfinished + spare + served - (upload?.grantedBytes ?? 0))
+        loop.unfinished.update(self, hasRequests: unfinished > 0, receivedBytes: receivedBytes)
+    }
+
+    /// Reserves memory for the whole request. The socket is not read while that has to wait.
+    private final func reserveMemory(received: Int) {
         let bytes =
-            closing == .no ? requestBytes + (input.readableBytes > 0 ? input.capacity : 0) : 0
-        loop.unfinished.update(self, bytes: bytes, receivedBytes: receivedBytes)
+            missingBytes.map { ConnectionMemory.bodyCopies * (received + $0) }
+            ?? ConnectionMemory.unstatedRequestBytes
+        upload = MemoryReservation(bytes, .requests, for: memory.client, on: loop.eventLoop) {
+            [weak self] in self?.process()
+        }
+    }
+
+    /// Lets the complete requests count as memory of the connection, for which nobody waits.
+    final func beginWaiting() {
+        waitsIndefinitely = true
+        reportHeldBytes()
+    }
+
+    final func checkProgress() -> Bool {
+        guard let context else { return false }
+        memory.checkProgress(
+            of: context.channel, awaitsClient: !channelIsWritable || upload != nil && awaitsClient)
+        return memory.client.isStalled
     }
 
     // MARK: ChannelHandler
@@ -99,6 +149,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         guard closing == .no else { return }
         var received = unwrapInboundIn(data)
         receivedBytes += received.readableBytes
+        memory.transferredBytes += received.readableBytes
         if input.readableBytes == 0 {
             input = received
         } else {
@@ -130,6 +181,8 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
     final func channelWritabilityChanged(context: ChannelHandlerContext) {
         channelIsWritable = context.channel.isWritable
         if channelIsWritable {
+            queuedBytes = 0
+            countOutput()
             becameWritable()
             process()
         }
@@ -146,7 +199,20 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
 
     // MARK: Output
 
+    /// Whether the output since the last flush has reached the high-water mark.
+    final var isOutputFull: Bool { output.readableBytes + unflushedBytes >= memory.highWater }
+
+    /// The memory of the responses that wait for earlier ones.
+    var heldOutputBytes: Int { 0 }
+
+    final func countOutput() {
+        let kernelBytes = channelIsWritable ? 0 : TCPOptions.unsentBytesMax
+        let bytes = output.readableBytes + queuedBytes + heldOutputBytes + kernelBytes
+        memory.outputBytes = context == nil ? 0 : bytes
+    }
+
     final func flushSoon() {
+        countOutput()
         guard !isQueuedForFlush, !isReading else { return }
         isQueuedForFlush = true
         loop.flushLater(self)
@@ -157,13 +223,16 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         guard let context else { return }
         switch closing {
         case .no:
-            let wasFull = output.readableBytes >= HTTPServerLimits.outputHighWater
             writeOutput(context)
+            // The high-water mark may have been lower when the writer has checked it.
+            let mayHaveBeenFull = exchange(&unflushedBytes, with: 0) > MemoryBudget.smallBytes
             if hasUnflushedWrites {
                 hasUnflushedWrites = false
                 context.flush()
             }
-            if wasFull, channelIsWritable { becameWritable() }
+            if channelIsWritable { queuedBytes = unflushedBytes }
+            countOutput()
+            if mayHaveBeenFull, channelIsWritable { becameWritable() }
         case .afterFlush:
             closing = .lastWrite
             let written = context.eventLoop.makePromise(of: Void.self)
@@ -180,8 +249,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
     final func writeLarge(_ part: ByteBuffer) {
         guard let context else { return }
         writeOutput(context)
-        context.write(wrapOutboundOut(part), promise: nil)
-        hasUnflushedWrites = true
+        write(part, to: context)
         flushSoon()
     }
 
@@ -189,9 +257,16 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         guard output.readableBytes > 0 else { return }
         let buffer = output
         output = ByteBuffer()
+        write(buffer, to: context)
+        if channelIsWritable { loop.recycle(buffer) }
+    }
+
+    private final func write(_ buffer: ByteBuffer, to context: ChannelHandlerContext) {
         hasUnflushedWrites = true
+        unflushedBytes += buffer.readableBytes
+        queuedBytes += buffer.capacity
+        memory.transferredBytes += buffer.readableBytes
         context.write(wrapOutboundOut(buffer), promise: nil)
-        loop.recycle(buffer)
     }
 
     private final func lastWriteDone() {

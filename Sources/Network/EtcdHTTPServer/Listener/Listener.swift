@@ -93,7 +93,10 @@ package final class Listener: Sendable {
                 try serve(channel, table.loop(of: channel))
             }
         }
-        if TCPOptions.areSupported(by: socket.descriptor) { bootstrap = bootstrap.withTCPOptions() }
+        if TCPOptions.areSupported(by: socket.descriptor) {
+            bootstrap = bootstrap.withTCPOptions()
+            if settings.servesClients { TCPOptions.limitUnsentBytes(of: socket.descriptor) }
+        }
         let channel: any Channel
         do {
             channel = try await bootstrap.withBoundSocket(socket.descriptor).get()
@@ -117,10 +120,10 @@ package final class Listener: Sendable {
             .recvAllocator,
             value: AdaptiveRecvByteBufferAllocator(
                 minimum: 64, initial: 2_048, maximum: settings.readBytesMax))
-        try options.setOption(
-            .writeBufferWaterMark,
-            value: .init(
-                low: HTTPServerLimits.outputLowWater, high: HTTPServerLimits.outputHighWater))
+        let high =
+            settings.servesClients
+            ? HTTPServerLimits.clientHighWater : HTTPServerLimits.outputHighWater
+        try options.setOption(.writeBufferWaterMark, value: .init(low: high / 4, high: high))
     }
 
     // MARK: Ending

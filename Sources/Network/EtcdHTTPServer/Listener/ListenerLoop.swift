@@ -14,6 +14,8 @@ protocol ServerConnection: ChannelInboundHandler {
     func prepareOutput()
     /// Sends all output queued during this event loop iteration.
     func flush()
+    /// Calls `ConnectionMemory.checkProgress`, and returns whether the client has stalled.
+    func checkProgress() -> Bool
     /// Finishes requests in flight and closes; closes immediately if idle.
     func drain()
     /// Closes now.
@@ -25,6 +27,7 @@ protocol ServerConnection: ChannelInboundHandler {
 extension ServerConnection {
     func processInput() {}
     func prepareOutput() {}
+    func checkProgress() -> Bool { false }
 
     func handlerRemoved(context: ChannelHandlerContext) { connectionLost() }
 
@@ -70,6 +73,9 @@ final class ListenerLoop {
     let unfinished: UnfinishedRequests
     var certificates = PeerCertificateCache()
     private(set) var isDraining = false
+    private var hasReviewTimer = false
+    /// Whether a connection was stalled at the last review, so that its recovery must be noticed.
+    private var mayHaveStalls = false
     private var dates = DateCache()
     private var waitingForFlush: [any ServerConnection] = []
     private var yielding: [any ServerConnection] = []
@@ -104,7 +110,7 @@ final class ListenerLoop {
         timers = TimerQueue(eventLoop: eventLoop)
         spareRoom = max(
             Self.spareBufferBytesMax, SharedListenerLimits.spareBytesMax / shared.loopCount)
-        unfinished = UnfinishedRequests(eventLoop: eventLoop, budget: settings.budget)
+        unfinished = UnfinishedRequests(eventLoop: eventLoop, report: settings.onDroppedRequests)
     }
 
     /// Returns the value of the Date header for the current second, in `HTTPDate.length` bytes.
@@ -184,6 +190,32 @@ final class ListenerLoop {
 
     func add(_ connection: any ServerConnection) {
         connections[ObjectIdentifier(connection)] = connection
+        reviewLater()
+    }
+
+    /// Lets the memory budget review its connections in a second.
+    private func reviewLater() {
+        guard !hasReviewTimer, settings.budget.isLimited else { return }
+        hasReviewTimer = true
+        timers.schedule(at: eventLoop.now + .seconds(1)) { [weak self] in self?.review() }
+    }
+
+    private func review() {
+        let budget = settings.budget
+        // Only a budget that fills up is worth a visit to every connection.
+        let isFilling = budget.usedBytes > budget.limit / 2
+        if isFilling || mayHaveStalls {
+            mayHaveStalls = false
+            for connection in connections.values where connection.checkProgress() {
+                mayHaveStalls = true
+            }
+        }
+        let reports = budget.review(
+            now: Instant(nanoseconds: eventLoop.now.uptimeNanoseconds),
+            keepsTooManyPages: settings.keepsTooManyPages())
+        for report in reports { settings.onMemoryReport(report) }
+        hasReviewTimer = false
+        if !connections.isEmpty { reviewLater() }
     }
 
     func remove(_ connection: any ServerConnection) {

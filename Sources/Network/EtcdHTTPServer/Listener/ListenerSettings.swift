@@ -21,12 +21,20 @@ package struct ListenerSettings: Sendable {
     package var tls: ListenerTLS?
     /// Whether all connections use the first event loop instead of being distributed.
     package var usesFirstLoop = false
-    /// Records the memory that is held for connections.
-    package var memoryMonitor: ClientMemoryMonitor?
     /// The web pages that may use the listener. By default, only pages that it serves itself.
     package var origins = CORSPolicy()
-    /// Limits the memory of the unfinished requests of all connections; `nil` for no limit.
-    package var budget: RequestBudget?
+    /// The memory of all connections, which other listeners may use, too.
+    package var budget = MemoryBudget()
+    /// Whether the listener may have thousands of connections. They then get small socket buffers,
+    /// and their large requests wait for room in `budget`.
+    package var servesClients = false
+    /// Returns whether readers keep too many old pages of the database. Called on event loops.
+    package var keepsTooManyPages: @Sendable () -> Bool = { false }
+    /// Receives the reports of `budget` on event loops, and must not block.
+    package var onMemoryReport: @Sendable (MemoryBudget.Report) -> Void = { _ in }
+    /// Receives the number of connections whose unfinished requests have timed out, and the address
+    /// of one. Each event loop calls it at most twice a second. It must not block.
+    package var onDroppedRequests: @Sendable (_ count: Int, _ client: String) -> Void = { _, _ in }
     /// The most bytes that one event loop iteration reads from a connection before it serves the
     /// other connections.
     package var readBytesMax = 64 << 10

@@ -2,6 +2,7 @@
 
 import EtcdNet
 import NIOCore
+import RuntimeCore
 
 /// Waits for the first bytes, then replaces itself by the handler of their protocol.
 final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, ServerConnection {
@@ -18,6 +19,7 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
     /// from the socket.
     private let knownInfo: ConnectionInfo?
     private var context: ChannelHandlerContext?
+    private var memory: ClientMemory?
     private var received = ByteBuffer()
     private var isDecided = false
     private var timer: Scheduled<Void>?
@@ -39,6 +41,7 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
+        memory = knownInfo?.memory ?? loop.openAccount(of: context.channel)
         loop.add(self)
         if loop.isDraining { closeNow() }
     }
@@ -69,7 +72,7 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
             ?? ConnectionInfo(
                 remoteAddress: context.channel.remoteAddress?.endpointText ?? "",
                 localAddress: context.channel.localAddress?.endpointText ?? "",
-                monitor: loop.settings.memoryMonitor)
+                memory: memory)
     }
 
     private func hand(to session: some ChannelHandler) {
@@ -83,7 +86,7 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
         leave { context in
             try TLSHandshake.install(
                 in: context.pipeline.syncOperations, position: .after(self),
-                TLSHandshake(loop: loop, handler: handler, tls: tls))
+                TLSHandshake(loop: loop, handler: handler, tls: tls, memory: memory))
         }
     }
 

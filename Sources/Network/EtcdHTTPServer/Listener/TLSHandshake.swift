@@ -7,6 +7,7 @@ import Glibc
 import NIOCore
 import NIOSSL
 import NIOTLS
+import RuntimeCore
 
 /// The handler behind `NIOSSLServerHandler`. Removes itself when the client is accepted.
 final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerConnection {
@@ -23,6 +24,9 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
     private var sslHandler: NIOSSLServerHandler?
     private var chains: SessionChains?
     private var context: ChannelHandlerContext?
+    private var memory: ClientMemory?
+    /// The memory of the handshake, until it has ended.
+    private var charge: MemoryCharge?
     private var phase = Phase.handshaking
     /// Data that the client sent before it was accepted.
     private var received = ByteBuffer()
@@ -30,7 +34,11 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
     /// Why the client's certificates have failed the handshake.
     private var certificateRejection: (error: TLSError, certificate: X509Certificate?)?
 
-    init(loop: ListenerLoop, handler: any HTTPHandler, tls: ListenerTLS) {
+    /// - Parameter memory: the account of the connection, if it has one already.
+    init(
+        loop: ListenerLoop, handler: any HTTPHandler, tls: ListenerTLS, memory: ClientMemory? = nil
+    ) {
+        self.memory = memory
         self.loop = loop
         self.handler = handler
         self.tls = tls
@@ -58,6 +66,13 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
+        let memory = memory ?? loop.openAccount(of: context.channel)
+        self.memory = memory
+        loop.charge(ConnectionMemory.tlsBytes, to: memory, untilCloseOf: context.channel)
+        if loop.settings.servesClients {
+            let bytes = ConnectionMemory.handshakeBytes - ConnectionMemory.tlsBytes
+            charge = MemoryCharge(bytes, .connections, to: memory)
+        }
         loop.add(self)
         loop.handshakes.begin(self)
         if loop.isDraining { closeNow() }
@@ -178,7 +193,7 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         let info = ConnectionInfo(
             remoteAddress: remoteAddress, localAddress: localAddress, isTLS: true,
             commonName: tls.identifiesUsers ? certificate?.commonName : nil,
-            monitor: loop.settings.memoryMonitor)
+            memory: memory)
         end()
         do {
             try context.pipeline.syncOperations.addHandler(
@@ -203,10 +218,7 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         return tls.context.watchRevocation(of: chains.serials(of: leaf), on: channel) {
             [rejected = tls.rejected] reason in
             channel.eventLoop.execute {
-                // Closes below the TLS handler, which would go on delivering requests while it
-                // waits for the client's close_notify.
-                let pipeline = channel.pipeline.syncOperations
-                try? pipeline.context(handlerType: NIOSSLServerHandler.self).close(promise: nil)
+                channel.closeAbruptly()
                 rejected(TLSRejection(remoteAddress: address, reason: reason, names: names))
             }
         }
@@ -225,6 +237,7 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
     private func end() {
         guard phase != .ended else { return }
         phase = .ended
+        charge = nil
         loop.handshakes.end()
     }
 

@@ -3,6 +3,7 @@
 
 import NIOCore
 import NIOWebSocket
+import RuntimeCore
 
 /// The channel handler of a WebSocket connection. It decodes one frame at a time, and only when the
 /// frame can be processed. So for a client that does not read its responses, it holds only the
@@ -17,16 +18,24 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
     private var sink: (any HTTPBodySink)?
     /// Whether any part of a message has been received.
     private var hasReceived = false
+    /// The size of the first message, which is the request that a unary call retains.
+    private var firstMessageBytes: Int?
+    /// Whether a fragment has been sent, and the rest of its message has not.
+    private var isInsideMessage = false
+
     var onClose: (() -> Void)?
     var onWritable: (() -> Void)?
 
     /// - Parameters:
     ///   - output: output to send first.
     ///   - isReading: whether `channelReadComplete` will be called for the current read.
-    init(loop: ListenerLoop, plan: WebSocketPlan, output: ByteBuffer, isReading: Bool) {
+    init(
+        loop: ListenerLoop, memory: ClientMemory, plan: WebSocketPlan, output: ByteBuffer,
+        isReading: Bool
+    ) {
         self.plan = plan
         decoder = WebSocketFrameDecoder(maxFrameSize: min(plan.messageBytesMax, Int(UInt32.max)))
-        super.init(loop: loop)
+        super.init(loop: loop, memory: memory)
         self.output = output
         self.isReading = isReading
         hasUnflushedWrites = true
@@ -46,7 +55,7 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
     /// While the client does not read its output, this server reads nothing from it, not even
     /// pings.
     override var mustNotRead: Bool {
-        closing == .no && (sinkIsBusy || !channelIsWritable)
+        closing == .no && (sinkIsBusy || waitsForMemory || !channelIsWritable)
     }
 
     override func process() {
@@ -59,7 +68,7 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
             } catch {
                 reject(error)
             }
-            if output.readableBytes >= HTTPServerLimits.outputHighWater { flush() }
+            if isOutputFull { flush() }
         }
         isProcessing = false
         reportHeldBytes()
@@ -68,6 +77,7 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
 
     override var requestBytes: Int { (fragments?.readableBytes ?? 0) + (sink?.heldBytes ?? 0) }
 
+    override var servedBytes: Int { firstMessageBytes ?? 0 }
     override var awaitsClient: Bool { !mustNotRead }
 
     private func nextFrame(_ context: ChannelHandlerContext) throws(WebSocketProtocolError)
@@ -114,6 +124,7 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
             fragments = message
             return
         }
+        firstMessageBytes = firstMessageBytes ?? message.readableBytes
         guard let sink else { return }
         sinkIsBusy = true
         let accepted = sink.receive(message).hop(to: loop.eventLoop)
@@ -134,12 +145,14 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
     var eventLoop: any EventLoop { loop.eventLoop }
     var isOpen: Bool { closing == .no }
     var isWritable: Bool {
-        closing == .no && channelIsWritable
-            && output.readableBytes < HTTPServerLimits.outputHighWater
+        closing == .no && channelIsWritable && !isOutputFull
     }
 
-    func send(text: ByteBuffer) {
-        if closing == .no { write(.text, text) }
+    func send(text: ByteBuffer, isFinal: Bool) {
+        guard closing == .no else { return }
+        let opcode: WebSocketOpcode = isInsideMessage ? .continuation : .text
+        isInsideMessage = !isFinal
+        write(opcode, text, isFinal: isFinal)
     }
 
     func finish() {
@@ -152,9 +165,9 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
 
     // MARK: Output
 
-    private func write(_ opcode: WebSocketOpcode, _ payload: ByteBuffer) {
+    private func write(_ opcode: WebSocketOpcode, _ payload: ByteBuffer, isFinal: Bool = true) {
         if output.capacity == 0 { output = loop.takeBuffer() }
-        output.writeFrameHead(opcode, length: payload.readableBytes)
+        output.writeFrameHead(opcode, length: payload.readableBytes, isFinal: isFinal)
         if payload.readableBytes <= HTTPServerLimits.copiedBodyMax {
             output.writeImmutableBuffer(payload)
         } else {
@@ -233,9 +246,10 @@ final class FrameCatcher: ChannelInboundHandler {
 }
 
 extension ByteBuffer {
-    /// Writes the header of an unfragmented frame from a server (RFC 6455 5.2).
-    fileprivate mutating func writeFrameHead(_ opcode: WebSocketOpcode, length: Int) {
-        writeInteger(0x80 | UInt8(webSocketOpcode: opcode))
+    /// Writes the header of a frame from a server (RFC 6455 5.2).
+    fileprivate mutating func writeFrameHead(_ opcode: WebSocketOpcode, length: Int, isFinal: Bool)
+    {
+        writeInteger((isFinal ? 0x80 : 0) | UInt8(webSocketOpcode: opcode))
         switch length {
         case ...125: writeInteger(UInt8(length))
         case ...0xFFFF: writeMultipleIntegers(UInt8(126), UInt16(length))

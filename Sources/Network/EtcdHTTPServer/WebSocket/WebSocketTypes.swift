@@ -36,9 +36,13 @@ package protocol WebSocketWriter: AnyObject {
     var onWritable: (() -> Void)? { get set }
 
     /// Queues a text message, which is flushed at the end of the event loop iteration.
-    func send(text: ByteBuffer)
+    ///
+    /// - Parameter isFinal: false for a fragment, which the next call continues.
+    func send(text: ByteBuffer, isFinal: Bool)
     /// Sends queued messages and closes the connection. Like etcd, sends no close frame.
     func finish()
     /// Closes the connection immediately.
     func abort()
+    /// See `HTTPResponder.beginWaiting`.
+    func beginWaiting()
 }

@@ -7,7 +7,7 @@ package struct LengthPrefixedMessageReader {
     package static let headBytes = 5
     /// The reader reserves memory for at most this multiple of the bytes that it has received,
     /// because the announced length of a message may be false.
-    private static let reserveFactor = 4
+    private static let reserveFactor = 2
 
     package enum Step {
         /// All bytes were used, and the message is incomplete.
@@ -30,6 +30,9 @@ package struct LengthPrefixedMessageReader {
     /// Buffered bytes of an incomplete message.
     package var heldBytes: Int { body.count }
 
+    /// The announced length of an incomplete message.
+    package var expectedBytes: Int { headCount == Self.headBytes ? length : 0 }
+
     /// Reads from `bytes` up to the end of the next message.
     ///
     /// - Parameter messageBytesMax: the size of the longest message that is accepted.
@@ -48,11 +51,7 @@ package struct LengthPrefixedMessageReader {
         let missing = length - body.count
         let rest = UnsafeRawBufferPointer(rebasing: bytes[position...].prefix(missing))
         if rest.count < missing {
-            if body.isEmpty {
-                body.reserveCapacity(
-                    min(length, LengthPrefixedMessageReader.reserveFactor * rest.count))
-            }
-            body.append(contentsOf: rest)
+            append(rest)
             return .needsMore
         }
         let message: [UInt8]
@@ -60,12 +59,22 @@ package struct LengthPrefixedMessageReader {
             // The usual case: the message is in one piece.
             message = Array(rest)
         } else {
-            body.append(contentsOf: rest)
+            append(rest)
             message = exchange(&body, with: [])
         }
         headCount = 0
         length = 0
         return .message(Bytes(message), flags: flags, used: position + rest.count)
+    }
+
+    /// Allocates the announced length of an incomplete message, so that it need not be moved.
+    package mutating func reserveWholeMessage() { body.reserveCapacity(expectedBytes) }
+
+    /// Appends to `body`, which never grows beyond the length of the message.
+    private mutating func append(_ bytes: UnsafeRawBufferPointer) {
+        let count = body.count + bytes.count
+        if count > body.capacity { body.reserveCapacity(min(length, Self.reserveFactor * count)) }
+        body.append(contentsOf: bytes)
     }
 
     private mutating func takeHeadByte(_ byte: UInt8) {

@@ -3,8 +3,11 @@
 package import CNGHTTP2
 
 package enum HTTP2Library {
-    /// Receive window of the connection and of every stream.
-    static let window: Int32 = 1 << 20
+    /// The receive window of a connection, and of a stream that need not wait for memory.
+    package static let window: Int32 = 1 << 20
+    /// The receive window of a stream whose long messages must wait for the memory budget
+    /// (HTTP/2's default, with which Go begins, too).
+    package static let narrowWindow: Int32 = 65_535
     /// The maximum size of all header fields of one request, counted as HPACK does (Go's value).
     package static let headerListBytes = 1 << 20
     /// The maximum number of PING and SETTINGS acknowledgements that are queued while the other
@@ -25,10 +28,11 @@ package enum HTTP2Library {
     /// - Parameters:
     ///   - install: sets the callbacks, which receive `owner`.
     ///   - setting: sent besides those that clients and servers have in common.
+    ///   - streamWindow: the receive window with which each stream begins.
     ///   - configure: sets further options.
     package static func makeSession(
         _ initialize: Initializer, owner: AnyObject, install: (OpaquePointer?) -> Void,
-        setting: (id: nghttp2_settings_id, value: UInt32),
+        setting: (id: nghttp2_settings_id, value: UInt32), streamWindow: Int32,
         configure: (OpaquePointer?) -> Void = { _ in }
     ) -> OpaquePointer? {
         var callbacks: OpaquePointer?
@@ -48,11 +52,17 @@ package enum HTTP2Library {
         guard initialize(&session, callbacks, context, options) == 0 else { return nil }
         let settings = [
             setting, (NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, UInt32(headerListBytes)),
-            (NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, UInt32(window)),
+            (NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, UInt32(streamWindow)),
         ].map { nghttp2_settings_entry(settings_id: Int32($0.id.rawValue), value: $0.value) }
         let none = UInt8(NGHTTP2_FLAG_NONE.rawValue)
         nghttp2_submit_settings(session, none, settings, settings.count)
         nghttp2_session_set_local_window_size(session, none, 0, window)
         return session
+    }
+
+    /// Gives one stream the full receive window.
+    package static func widenWindow(of stream: Int32, in session: OpaquePointer?) {
+        nghttp2_session_set_local_window_size(
+            session, UInt8(NGHTTP2_FLAG_NONE.rawValue), stream, window)
     }
 }

@@ -16,6 +16,19 @@ package enum TCPOptions {
         (.tcpOption(NIOBSDSocket.Option(rawValue: TCP_KEEPINTVL)), probeSeconds),
     ]
 
+    package static let unsentBytesMax = 64 << 10
+
+    /// Lets the kernel hold only `unsentBytesMax` that it cannot send yet, for each connection that
+    /// a listening socket accepts. It would otherwise hold up to 4 MiB for a slow client, which
+    /// count against the memory of the control group. The bytes in flight are not limited, so this
+    /// does not slow down a distant client. A kernel without this option ignores it.
+    package static func limitUnsentBytes(of descriptor: CInt) {
+        var bytes = CInt(unsentBytesMax)
+        setsockopt(
+            descriptor, CInt(IPPROTO_TCP), TCP_NOTSENT_LOWAT, &bytes,
+            socklen_t(MemoryLayout<CInt>.size))
+    }
+
     /// Whether a bound socket supports these options: unix sockets do not.
     package static func areSupported(by descriptor: CInt) -> Bool {
         var address = sockaddr_storage()

@@ -13,6 +13,7 @@ import EtcdHTTP
 import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdLogging
+import EtcdMVCC
 import EtcdMembership
 import EtcdNet
 import EtcdPeerServices
@@ -59,7 +60,6 @@ struct MemberComponents: Sendable {
     private let relay: PeerRelay
     private let services: HTTPServices
     private let routerSettings: HTTPRouter.Settings
-    private let memoryMonitor: ClientMemoryMonitor
 
     init(
         replica: Replica, transport: PeerTransport, loops: EventLoops,
@@ -87,15 +87,6 @@ struct MemberComponents: Sendable {
         statistics = TransportStatistics(
             transport: transport, status: replica.status, clock: clock)
         let httpMetrics = HTTPMetrics()
-        let memoryMonitor = ClientMemoryMonitor { client, kind in
-            logger.warning(
-                "client exceeds its share of memory; serving it more slowly",
-                metadata: [
-                    "remote-addr": "\(client)", "kind": "\(kind.rawValue)",
-                    "limit-bytes": "\(kind.bytesMax)",
-                ])
-        }
-        self.memoryMonitor = memoryMonitor
         let dispatchers = ReplyDispatchers(loops.all)
         let clientOptions = MemberTLS.optionsForClientPorts(config)
         relay = PeerRelay(
@@ -161,7 +152,7 @@ struct MemberComponents: Sendable {
             handler: handler, dispatchers: dispatchers, ownStatistics: statistics,
             leaderStatistics: statistics,
             metrics: MemberComponents.metricsPage(
-                replica, transport, httpMetrics, methods, backups, memoryMonitor, fileChecks,
+                replica, transport, httpMetrics, methods, backups, fileChecks,
                 handshakeCheck, audit: audit?.log, tls: tls, local: admission.local,
                 config: config),
             httpMetrics: httpMetrics,
@@ -211,12 +202,13 @@ struct MemberComponents: Sendable {
             peers: AdmissionHandler(admission, next: peers, running: (transport, handler)),
             clients: clients,
             metrics: HTTPRouter(settings: routerSettings, surface: .metrics, services: services),
-            dispatchers: services.dispatchers, memoryMonitor: memoryMonitor)
+            dispatchers: services.dispatchers, budget: replica.v3.reader.budget,
+            database: replica.v3.backend)
     }
 
     private static func metricsPage(
         _ replica: Replica, _ transport: PeerTransport, _ http: HTTPMetrics,
-        _ methods: MethodRegistry, _ backups: MemberBackups?, _ memory: ClientMemoryMonitor,
+        _ methods: MethodRegistry, _ backups: MemberBackups?,
         _ files: FileChecks, _ handshakes: PeerHandshakeCheck, audit: AuditLog?, tls: MemberTLS,
         local: LocalMember, config: ServerConfig
     ) -> MetricsPage {
@@ -260,7 +252,7 @@ struct MemberComponents: Sendable {
             },
             { text in http.write(into: &text) },
             { text in methods.write(into: &text) },
-            { text in memory.write(into: &text) },
+            { text in replica.v3.reader.budget.write(into: &text) },
             { text in audit?.write(into: &text) },
             { text in tls.write(into: &text) },
             { text in local.write(into: &text) },

@@ -1,5 +1,6 @@
 //  The listeners of one member, and when they open and close.
 
+import EtcdBackend
 import EtcdConfig
 import EtcdHTTPServer
 import EtcdNet
@@ -18,7 +19,8 @@ final class MemberListeners: Sendable {
         let metrics: any HTTPHandler
         /// The dispatchers know the open client streams, and end them when the member stops.
         let dispatchers: ReplyDispatchers
-        let memoryMonitor: ClientMemoryMonitor
+        let budget: MemoryBudget
+        let database: BackendViews
     }
 
     private let peers: Listeners
@@ -38,7 +40,9 @@ final class MemberListeners: Sendable {
         dispatchers = handlers.dispatchers
         let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
         var clientSettings = ListenerSettings(clientsOf: config, maxConnections: shares.clients)
-        clientSettings.memoryMonitor = handlers.memoryMonitor
+        clientSettings.keepsTooManyPages = { [database = handlers.database] in
+            database.keepsTooManyPages()
+        }
         var peerSettings = ListenerSettings(maxConnections: shares.peers)
         // Web pages never need the peer port, so it rejects even the origins of `--cors`.
         peerSettings.origins = CORSPolicy(hosts: config.ownHosts)
@@ -46,21 +50,21 @@ final class MemberListeners: Sendable {
         peerSettings.usesFirstLoop = true
         peers = try await Listeners.open(
             ports.peers, loops: loops, settings: peerSettings,
-            heldBytesMax: Listeners.peerHeldBytesMax, tls: { tls.forPeers($0) },
+            memory: .peers, tls: { tls.forPeers($0) },
             handler: handlers.peers, what: "peer", logger: logger)
         self.waiting = waiting
         try waiting.queueConnections()
         openClients = { [clientSettings] in
             try await Listeners.open(
                 waiting.take(), loops: loops, settings: clientSettings,
-                heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: config.maxRequestBytes),
+                memory: .clients(handlers.budget),
                 tls: { tls.forClients($0) },
                 handler: handlers.clients, what: "client", logger: logger)
         }
         metrics = try await Listeners.open(
             ports.metrics, loops: loops,
             settings: ListenerSettings(config, maxConnections: shares.metrics),
-            heldBytesMax: Listeners.metricsHeldBytesMax,
+            memory: .metrics,
             tls: { tls.forMetrics($0) },
             handler: handlers.metrics, what: "metrics", logger: logger)
     }

@@ -139,12 +139,12 @@ struct MemberStart: AdmissionHost {
             try await Listeners.open(
                 try ports.peers.map { try $0.duplicate() }, loops: loops,
                 settings: ListenerSettings(maxConnections: shares.peers),
-                heldBytesMax: Listeners.peerHeldBytesMax, tls: { [tls] in tls.forPeers($0) },
+                memory: .peers, tls: { [tls] in tls.forPeers($0) },
                 handler: peers, what: "early peer", logger: logger),
             try await Listeners.open(
                 try ports.metrics.map { try $0.duplicate() }, loops: loops,
                 settings: ListenerSettings(config, maxConnections: shares.metrics),
-                heldBytesMax: Listeners.metricsHeldBytesMax, tls: { [tls] in tls.forMetrics($0) },
+                memory: .metrics, tls: { [tls] in tls.forMetrics($0) },
                 handler: metrics, what: "probe", logger: logger),
         ]
     }

@@ -87,6 +87,7 @@ package final class WatchStreamHandle: Sendable {
     /// Closes the stream. Every stream must be closed; further calls have no effect.
     package func close() {
         guard !isClosed.exchange(true, ordering: .sequentiallyConsistent) else { return }
+        outbox.close()
         if !apply.post(.watch(.close(stream: outbox.streamID))) {
             views.noteLostClose(of: outbox.streamID)
         }

@@ -49,15 +49,16 @@ extension StoreWrite {
         return response
     }
 
-    private mutating func range(_ request: RangeRequest) throws(MVCCError) -> RangeResponse {
+    /// Reads a range for the response. It is empty if no client waits, or if it is too large.
+    mutating func range(_ request: RangeRequest) throws(MVCCError) -> RangeResponse {
         guard budget.isOpen else { return RangeResponse() }
         do throws(MVCCError) {
-            let response = try viewWithChanges.range(request, bytesMax: budget.bytesLeft)
-            budget.spend(response.kvs.encodedBytes)
+            let response = try viewWithChanges.range(request, budget)
+            budget.spend(response.kvs)
             return response
         } catch {
             guard case .responseTooLarge = error else { throw error }
-            budget.exceed()
+            budget.failure = error
             return RangeResponse()
         }
     }

@@ -46,7 +46,7 @@ extension MVCCStore {
         throws(MVCCError) -> Int
     {
         var write = startWrite(leases, 0)
-        for key in keys.sorted() { _ = try write.delete(.single(key), previous: nil) }
+        for key in keys.sorted() { _ = try write.delete(.single(key)) }
         let count = write.events.count
         try finish(&write)
         return count
@@ -56,7 +56,7 @@ extension MVCCStore {
         events = []
         return StoreWrite(
             reader: reader, backend: backend, leases: leases, before: reader.currentRevision,
-            budget: ResponseBudget(bytesMax: maxResponseBytes))
+            budget: ResponseBudget(ofWrite: maxResponseBytes, reader.budget))
     }
 
     /// Returns how many pages of 4 KiB the bytes fill, which is 0 for a small record. This is a
@@ -75,9 +75,7 @@ extension MVCCStore {
             events = write.events
             reader.publish(write.main)
         }
-        if write.budget.isExceeded {
-            throw .responseTooLarge(bytesMax: write.budget.bytesMax)
-        }
+        if let failure = write.budget.failure { throw failure }
     }
 }
 
@@ -122,11 +120,13 @@ struct StoreWrite {
             guard let fields = previous.withUnsafeBytes({ KeyValueFields($0) }) else {
                 throw .corrupt("the record of a key is not a valid KeyValue")
             }
-            if request.ignoreValue { value = previous[fields.value] }
+            if request.ignoreValue { value = previous[fields.value].bytes }
             if request.ignoreLease { lease = fields.lease }
             if wantsPrevious {
-                response.prevKV = KeyValue(previous, fields)
-                budget.spend(previous.count)
+                let record =
+                    previous.count > budget.copiedBytesLeft ? previous : .heap(previous.bytes)
+                response.previousRecord = record
+                budget.spend(bytes: record.count, memoryBytes: record.memoryBytes)
             }
         }
         put(request.key, value: value, lease: lease)
@@ -154,14 +154,10 @@ struct StoreWrite {
     }
 
     /// The newest record of `key`, including changes of this request; `nil` if it does not exist.
-    private func record(of key: Bytes) throws(MVCCError) -> Bytes? {
+    private func record(of key: Bytes) throws(MVCCError) -> StoredBytes? {
         guard let newest = try viewWithChanges.candidate(of: key, at: revision) else { return nil }
-        return try record(newest.revision)
-    }
-
-    private func record(_ revision: Revision) throws(MVCCError) -> Bytes {
-        guard let record = viewWithChanges.record(of: revision) else {
-            throw reader.missing(revision, at: self.revision)
+        guard let record = viewWithChanges.record(of: newest.revision) else {
+            throw reader.missing(newest.revision, at: revision)
         }
         return record
     }
@@ -172,40 +168,21 @@ struct StoreWrite {
         throws(MVCCError) -> DeleteRangeResponse
     {
         var response = DeleteRangeResponse()
-        let range = KeyRange(key: request.key, rangeEnd: request.rangeEnd)
-        if request.prevKV, budget.isOpen {
-            var previous = KeyValueList()
-            let bytesLeft = budget.bytesLeft
-            response.deleted = Int64(
-                try delete(range) { record in
-                    if previous.encodedBytes < bytesLeft { previous.append(record: record) }
-                })
-            budget.spend(previous.encodedBytes)
-            response.prevKVs = previous
-        } else {
-            response.deleted = Int64(try delete(range, previous: nil))
+        if request.prevKV {
+            // Reads all records before the first deletion, because an unreadable one must not leave
+            // the request half executed.
+            response.prevKVs = try range(RangeRequest(key: request.key, rangeEnd: request.rangeEnd))
+                .kvs
         }
+        response.deleted = Int64(try delete(KeyRange(key: request.key, rangeEnd: request.rangeEnd)))
         response.header = ResponseHeader(revision: revision)
         return response
     }
 
-    /// Deletes the keys in `range`, in order, and passes the last record of each to `previous`.
-    /// Returns the number of deleted keys.
-    mutating func delete(
-        _ range: KeyRange, previous: ((UnsafeRawBufferPointer) -> Void)?
-    ) throws(MVCCError) -> Int {
+    /// Deletes the keys in `range`, in order. Returns their number.
+    mutating func delete(_ range: KeyRange) throws(MVCCError) -> Int {
         let found = try viewWithChanges.collect(range, at: revision, limit: Int.max) {
-            DeletionTarget(
-                key: Bytes($0.key), revision: $0.revision, lease: $0.state.lease)
-        }
-        if let previous {
-            // Reads all records before the first deletion, because an unreadable one must not leave
-            // the request half executed.
-            for start in stride(from: 0, to: found.count, by: RevisionView.prefetchedRecords) {
-                let part = found[start...].prefix(RevisionView.prefetchedRecords).map(\.revision)
-                viewWithChanges.prefetch(part)
-                for revision in part { try record(revision).withUnsafeBytes { previous($0) } }
-            }
+            DeletionTarget(key: Bytes($0.key), lease: $0.state.lease)
         }
         // Delete in chunks and not key by key: each time that the lock of the index is taken, it
         // may have to wait for a range read.
@@ -217,7 +194,6 @@ struct StoreWrite {
 
     private struct DeletionTarget {
         let key: Bytes
-        let revision: Revision
         let lease: Int64
     }
 
@@ -243,16 +219,7 @@ struct StoreWrite {
     ) {
         events.append(
             StoreEvent(
-                isDelete: isDelete, key: key, record: record,
+                isDelete: isDelete, key: key, record: .heap(record),
                 modRevision: revision.main, sub: revision.sub, createRevision: createRevision))
-    }
-}
-
-extension KeyValue {
-    init(_ record: Bytes, _ fields: KeyValueFields) {
-        self.init(
-            key: record[fields.key], createRevision: fields.createRevision,
-            modRevision: fields.modRevision, version: fields.version,
-            value: record[fields.value], lease: fields.lease)
     }
 }

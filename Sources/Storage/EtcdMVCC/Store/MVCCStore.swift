@@ -24,6 +24,8 @@ package final class MVCCStore {
         package var savedChangesMin = 100_000
         /// The size of the part of the index that one step saves.
         package var savedStepBytes = 4 << 20
+        /// The memory for clients. It affects how responses are held, but never what is written.
+        package var budget = MemoryBudget()
 
         package init() {}
     }

@@ -8,10 +8,10 @@ extension RevisionView {
     /// Executes a range request.
     ///
     /// - Parameters:
-    ///   - bytesMax: the size limit of keys and values; throws `responseTooLarge` beyond it.
+    ///   - budget: the limits of keys and values; throws `responseTooLarge` beyond them.
     ///   - countsAll: whether `count` includes keys beyond the limit of a request without sorting
     ///     and filters. Counting them may take long.
-    func range(_ request: RangeRequest, bytesMax: Int = .max, countsAll: Bool = true)
+    func range(_ request: RangeRequest, _ budget: ResponseBudget, countsAll: Bool = true)
         throws(MVCCError) -> RangeResponse
     {
         let main = try resolve(request.revision)
@@ -23,7 +23,7 @@ extension RevisionView {
             return response
         }
         let output = RangeOutput(
-            request, bytesMax: bytesMax, includesLeases: reader.settings.keysOnlyIncludesLeases)
+            request, budget, includesLeases: reader.settings.keysOnlyIncludesLeases)
         let order = RangeOrder(request)
         if request.rangeEnd.isEmpty, !request.hasRevisionFilters, !request.keysOnly {
             guard let found = try candidate(of: request.key, at: main) else { return response }
@@ -82,9 +82,7 @@ extension RevisionView {
         to list: inout KeyValueList
     ) throws(MVCCError) -> Int {
         let includesLeases = output.includesLeases
-        let responses = try collect(
-            range, at: main, limit: wanted, isDescending: isDescending
-        ) { found -> KeyResponse in
+        func response(_ found: TreeIndex.Found) -> KeyResponse {
             if !found.isNewest { return .stored(found.revision) }
             let state = found.state
             return .complete(
@@ -96,14 +94,21 @@ extension RevisionView {
                         lease: includesLeases ? state.lease : 0)
                 })
         }
-        for result in responses.prefix(output.limit) {
-            switch result {
-            case .complete(let record): record.withUnsafeBytes { list.append(record: $0) }
-            case .stored(let revision): try append([revision], at: main, output, to: &list)
+        let keys = KeyQuery(range: range, main: main, limit: wanted, isDescending: isDescending)
+        var piece: [KeyResponse] = []
+        var count = 0
+        try visit(keys, into: &piece, response) { responses throws(MVCCError) in
+            for result in responses.prefix(output.limit - count) {
+                switch result {
+                case .complete(let record): record.withUnsafeBytes { list.append(record: $0) }
+                case .stored(let revision): try append([revision], at: main, output, to: &list)
+                }
+                try output.check(list)
             }
-            try output.check(bytes: list.encodedBytes)
+            count += responses.count
+            responses.removeAll(keepingCapacity: true)
         }
-        return responses.count
+        return count
     }
 
     // MARK: responses
@@ -122,55 +127,59 @@ extension RevisionView {
             }
             return rest.popFirst()
         }
-        let copiedMax = Limits.shortResponseBytesMax
-        while output.keysOnly || list.encodedBytes <= copiedMax, let revision = takeRevision() {
-            let isValid = try find(revision, at: main, &lookup).withUnsafeBytes { record in
-                if output.keysOnly { return output.appendKey(of: record, to: &list) }
-                if list.isEmpty {
-                    // The buffer also needs room for the record that exceeds the limit.
-                    let framed = record.count + 6
-                    list.reserve(bytes: min(rest.count * framed, copiedMax) + framed)
+        let copiedMax = output.budget.copiedBytesLeft
+        var next = takeRevision()
+        while let revision = next {
+            let place = try find(revision, at: main, &lookup)
+            if output.keysOnly {
+                guard place.withUnsafeBytes({ output.appendKey(of: $0, to: &list) }) else {
+                    throw .corrupt(
+                        "revision \(revision.main), \(revision.sub) is not a valid KeyValue")
                 }
-                list.append(record: record)
-                return true
+            } else {
+                let framed = place.withUnsafeBytes { $0.count } + 6
+                if list.encodedBytes + framed > copiedMax { break }
+                if list.isEmpty { list.reserve(bytes: min((rest.count + 1) * framed, copiedMax)) }
+                place.withUnsafeBytes { list.append(record: $0) }
             }
-            if !isValid {
-                throw .corrupt("revision \(revision.main), \(revision.sub) is not a valid KeyValue")
-            }
-            try output.check(bytes: list.encodedBytes)
+            try output.check(list)
+            next = takeRevision()
         }
-        if rest.isEmpty { return }
+        if next == nil { return }
         // The remaining records are not copied. They stay in the database until they are sent, and
         // so take little memory.
         var records = StoredRecords(owner: view.pages)
-        while let revision = takeRevision() {
+        records.reserve(count: rest.count + 1)
+        while let revision = next {
             switch try find(revision, at: main, &lookup) {
             case .committed(let record): records.append(inPlace: record)
             case .pending(let record): records.append(record)
             }
-            try output.check(bytes: list.encodedBytes + records.encodedBytes)
+            try output.budget.check(bytes: list.encodedBytes + records.encodedBytes, memoryBytes: 0)
+            next = takeRevision()
         }
         list.append(records)
+        try output.check(list)
     }
 }
 
 /// What the response to a range request may contain.
 private struct RangeOutput {
     let limit: Int
-    let bytesMax: Int
+    let budget: ResponseBudget
     let keysOnly: Bool
     /// Whether a `keys_only` response includes the lease of each key.
     let includesLeases: Bool
 
-    init(_ request: RangeRequest, bytesMax: Int, includesLeases: Bool) {
+    init(_ request: RangeRequest, _ budget: ResponseBudget, includesLeases: Bool) {
         limit = request.limit > 0 ? Int(request.limit) : Int.max
-        self.bytesMax = bytesMax
+        self.budget = budget
         keysOnly = request.keysOnly
         self.includesLeases = includesLeases || request.sortTarget == .value
     }
 
-    func check(bytes: Int) throws(MVCCError) {
-        if bytes > bytesMax { throw .responseTooLarge(bytesMax: bytesMax) }
+    func check(_ list: KeyValueList) throws(MVCCError) {
+        try budget.check(bytes: list.encodedBytes, memoryBytes: list.memoryBytes)
     }
 
     /// Appends a record without its value. Returns false if the record is not a valid KeyValue.

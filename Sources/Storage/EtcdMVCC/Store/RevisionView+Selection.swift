@@ -41,9 +41,7 @@ extension RevisionView {
                 }
             case .value:
                 try select(query) { candidate throws(MVCCError) in
-                    try withFields(candidate.revision, at: main) { record, fields in
-                        Bytes(Array(record[fields.value]))
-                    }
+                    try value(of: candidate.revision, at: main)
                 }
             // All keys get the same sort value, so they stay in the order in which they are
             // visited.

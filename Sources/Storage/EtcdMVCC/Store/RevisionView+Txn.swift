@@ -120,7 +120,7 @@ extension RevisionView {
     func readTxn(_ request: TxnRequest, bytesMax: Int) throws(MVCCError) -> TxnResponse {
         let plan = try plan(request)
         try checkRanges(request, plan)
-        var budget = ResponseBudget(bytesMax: bytesMax)
+        var budget = ResponseBudget(ofRead: bytesMax, reader.budget)
         var response = try readTxn(request, plan, &budget)
         response.header = ResponseHeader(revision: revision)
         return response
@@ -135,7 +135,8 @@ extension RevisionView {
         for operation in plan.operations(of: request) {
             switch operation.request {
             case .range(let request):
-                let rangeResponse = try self.range(request, &budget)
+                let rangeResponse = try range(request, budget)
+                budget.spend(rangeResponse.kvs)
                 response.responses.append(ResponseOp(response: .range(rangeResponse)))
             case .txn(let inner):
                 let txnResponse = try readTxn(inner, nested.removeFirst(), &budget)
@@ -147,21 +148,6 @@ extension RevisionView {
             }
         }
         return response
-    }
-}
-
-extension RevisionView {
-    private func range(
-        _ request: RangeRequest, _ budget: inout ResponseBudget
-    ) throws(MVCCError) -> RangeResponse {
-        do throws(MVCCError) {
-            let rangeResponse = try range(request, bytesMax: budget.bytesLeft)
-            budget.spend(rangeResponse.kvs.encodedBytes)
-            return rangeResponse
-        } catch {
-            guard case .responseTooLarge = error else { throw error }
-            throw .responseTooLarge(bytesMax: budget.bytesMax)
-        }
     }
 }
 

@@ -188,16 +188,20 @@ struct RevisionView {
         return place
     }
 
-    /// Returns a copy of the record of a revision.
-    func record(of revision: Revision) -> Bytes? {
-        defer { withExtendedLifetime(view) {} }
+    /// Returns the record of a revision, without a copy.
+    func record(of revision: Revision) -> StoredBytes? {
         prefetch(CollectionOfOne(revision))
         var records = view.lookup(in: StoreBuckets.key)
-        switch RevisionKey(revision).withUnsafeBytes({ records.find($0) }) {
-        case .committed(let record): return Bytes(Array(record))
-        case .pending(let record): return record
-        case nil: return nil
+        return RevisionKey(revision).withUnsafeBytes { records.find($0) }.map(view.bytes)
+    }
+
+    /// Returns the value in a record, without a copy.
+    func value(of revision: Revision, at main: Int64) throws(MVCCError) -> StoredBytes {
+        guard let record = record(of: revision) else { throw reader.missing(revision, at: main) }
+        guard let fields = record.withUnsafeBytes({ KeyValueFields($0) }) else {
+            throw .corrupt("revision \(revision.main), \(revision.sub) is not a valid KeyValue")
         }
+        return record[fields.value]
     }
 
     func withFields<Result>(
@@ -226,6 +230,16 @@ struct RevisionView {
             known.version = fields.version
             known.lease = fields.lease
             return known
+        }
+    }
+}
+
+extension ReadView {
+    /// Returns a value of this view in a form that outlasts the view.
+    func bytes(at place: Place) -> StoredBytes {
+        switch place {
+        case .committed(let record): StoredBytes(inPlace: record, owner: pages)
+        case .pending(let record): .heap(record)
         }
     }
 }

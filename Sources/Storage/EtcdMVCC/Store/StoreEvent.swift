@@ -1,5 +1,6 @@
 //  The changes that watchers receive.
 
+package import EtcdProto
 package import RuntimeCore
 
 /// One change of one key.
@@ -8,7 +9,7 @@ package struct StoreEvent: Sendable, Hashable {
     package let key: Bytes
     /// The encoded KeyValue as it is stored. For a put it is complete. For a deletion it contains
     /// only the key, so `modRevision` must be added when the event is sent.
-    package let record: Bytes
+    package let record: StoredBytes
     package let modRevision: Int64
     /// Position among the changes of `modRevision`.
     package let sub: Int64
@@ -17,7 +18,7 @@ package struct StoreEvent: Sendable, Hashable {
     package let createRevision: Int64
 
     package init(
-        isDelete: Bool, key: Bytes, record: Bytes, modRevision: Int64, sub: Int64,
+        isDelete: Bool, key: Bytes, record: StoredBytes, modRevision: Int64, sub: Int64,
         createRevision: Int64
     ) {
         self.isDelete = isDelete

@@ -1,6 +1,7 @@
 //  The store's history for watchers.
 
 import EtcdBackend
+package import EtcdProto
 package import RuntimeCore
 import Synchronization
 
@@ -13,13 +14,13 @@ extension StoreReader: WatchHistory {
         }
     }
 
-    /// Calls `body` with the changes in the revisions `from...through`, in order. Stops after
-    /// `maxRevisions` revisions. Returns the last revision whose changes were all passed to `body`.
+    /// Calls `body` with the changes in the revisions `from...through`, as `WatchHistory`
+    /// describes. Their records are not copied.
     ///
     /// Call it on the apply thread only. `from` must not be below `compactRevision`, because
     /// missing records would go unnoticed.
     package func events(
-        from: Int64, through: Int64, maxRevisions: Int, _ body: (StoreEvent) -> Void
+        from: Int64, through: Int64, maxRevisions: Int, _ body: (StoreEvent) -> Bool
     ) -> Int64 {
         let through = min(through, currentRevision)
         guard from <= through else { return through }
@@ -28,8 +29,9 @@ extension StoreReader: WatchHistory {
         var isComplete = true
         let start = RevisionKey(Revision(main: max(from, 0), sub: 0)).bytes
         let end = RevisionKey(Revision(main: through, sub: Int64.max)).bytes
-        views.view().scan(StoreBuckets.key, from: start, to: end) { key, record in
-            guard let key = RevisionKey(key), let fields = KeyValueFields(record) else {
+        let view = views.view()
+        view.scan(StoreBuckets.key, from: start, to: end) { storedKey, record in
+            guard let key = RevisionKey(storedKey), let fields = KeyValueFields(record) else {
                 return true
             }
             if revisions == 0 || key.revision.main != covered {
@@ -40,8 +42,9 @@ extension StoreReader: WatchHistory {
                 revisions += 1
                 covered = key.revision.main
             }
-            body(StoreEvent(key, Bytes(Array(record)), fields))
-            return true
+            let place = view.place(of: record, key: storedKey, in: StoreBuckets.key)
+            isComplete = body(StoreEvent(key, view.bytes(at: place), fields))
+            return isComplete
         }
         noteCorruption()
         return isComplete ? through : covered
@@ -49,7 +52,7 @@ extension StoreReader: WatchHistory {
 
     /// The record of `key` before the changes of `revision`; `nil` if the key did not exist or the
     /// record has been compacted.
-    package func previousValue(of key: Bytes, before revision: Int64) -> Bytes? {
+    package func previousValue(of key: Bytes, before revision: Int64) -> StoredBytes? {
         let revisionView = currentView()
         let main = revision - 1
         guard main >= 1, main <= revisionView.revision,
@@ -62,9 +65,9 @@ extension StoreReader: WatchHistory {
 }
 
 extension StoreEvent {
-    fileprivate init(_ key: RevisionKey, _ record: Bytes, _ fields: KeyValueFields) {
+    fileprivate init(_ key: RevisionKey, _ record: StoredBytes, _ fields: KeyValueFields) {
         self.init(
-            isDelete: key.isTombstone, key: record[fields.key], record: record,
+            isDelete: key.isTombstone, key: record[fields.key].bytes, record: record,
             modRevision: key.revision.main, sub: key.revision.sub,
             createRevision: key.isTombstone ? 0 : fields.createRevision)
     }

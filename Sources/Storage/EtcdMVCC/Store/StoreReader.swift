@@ -2,7 +2,7 @@
 
 import EtcdBackend
 package import EtcdProto
-import RuntimeCore
+package import RuntimeCore
 import Synchronization
 
 /// The read side of the store. It is thread-safe, and one object serves a member for its lifetime.
@@ -48,6 +48,16 @@ package final class StoreReader: Sendable {
     /// never been compacted.
     package var compactRevision: Int64 { compact.load(ordering: .sequentiallyConsistent) }
 
+    /// The memory for the clients of this member.
+    package var budget: MemoryBudget { settings.budget }
+
+    /// Returns the size of the current record of a key; 0 if it has none. May wait for the disk.
+    package func recordBytes(of key: Bytes) -> Int {
+        let view = currentView()
+        let found = try? view.candidate(of: key, at: view.revision)
+        return found.flatMap { view.record(of: $0.revision)?.count } ?? 0
+    }
+
     /// The number of keys that exist now.
     package var keyCount: Int { state.read { $0.index.keyCount } }
 
@@ -79,7 +89,8 @@ package final class StoreReader: Sendable {
         _ request: RangeRequest, maxResponseBytes: Int = .max, countsAll: Bool = true
     ) throws(MVCCError) -> RangeResponse {
         try read(retries: request.revision <= 0) { revisionView throws(MVCCError) in
-            try revisionView.range(request, bytesMax: maxResponseBytes, countsAll: countsAll)
+            let budget = ResponseBudget(ofRead: maxResponseBytes, budget)
+            return try revisionView.range(request, budget, countsAll: countsAll)
         }
     }
 

@@ -5,89 +5,104 @@ import Protobuf
 import RuntimeCore
 
 extension StoreEvent {
-    /// Returns this event encoded as one element of `WatchResponse.events`. `previous` is the
-    /// encoded KeyValue for its field `prev_kv`.
-    func frame(previous: Bytes? = nil) -> Bytes {
+    /// Returns this event as watchers receive it. `previous` is the encoded KeyValue for its field
+    /// `prev_kv`.
+    func encoded(previous: StoredBytes? = nil) -> EncodedEvent {
+        guard isDelete else { return EncodedEvent(isDelete: false, kv: record, previous: previous) }
         // The stored record of a deletion contains only the key; its event also needs the revision.
-        let kvSize =
-            isDelete
-            ? ProtobufSize.field(1, count: key.count)
-                + ProtobufSize.field(3, UInt64(bitPattern: modRevision)) : record.count
-        var size = ProtobufSize.field(2, count: kvSize)
-        if isDelete { size += ProtobufSize.field(1, 1) }
-        if let previous { size += ProtobufSize.field(3, count: previous.count) }
-        var frame: [UInt8] = []
-        frame.reserveCapacity(ProtobufSize.field(11, count: size))
-        frame.appendHeader(11, count: size)
-        if isDelete { frame.appendField(1, 1) }
-        frame.appendHeader(2, count: kvSize)
-        if isDelete {
-            frame.appendField(1, key)
-            frame.appendField(3, signed: modRevision)
-        } else {
-            frame.append(contentsOf: record)
-        }
-        if let previous { frame.appendField(3, previous) }
-        return Bytes(frame)
+        var kv: [UInt8] = []
+        kv.reserveCapacity(
+            ProtobufSize.field(1, count: key.count)
+                + ProtobufSize.field(3, UInt64(bitPattern: modRevision)))
+        kv.appendField(1, key)
+        kv.appendField(3, signed: modRevision)
+        return EncodedEvent(isDelete: true, kv: .heap(Bytes(kv)), previous: previous)
     }
 
-    /// Whether the key may have had a value before; false for the first put of a key.
-    var mayHavePrevious: Bool { isDelete || createRevision != modRevision }
+    /// Returns the record that this event has replaced; `nil` for the first put of a key.
+    func previous(in history: any WatchHistory) -> StoredBytes? {
+        guard isDelete || createRevision != modRevision else { return nil }
+        return history.previousValue(of: key, before: modRevision)
+    }
 }
 
 /// Encodes one event for many watchers. Each of its two forms, with and without the previous value,
 /// is encoded only once, when the first watcher needs it.
 struct EventEncoder {
     let event: StoreEvent
-    private var plain: EncodedEvents?
-    private var withPrevious: EncodedEvents?
+    private var plain: EncodedEvent?
+    private var withPrevious: EncodedEvent?
 
     init(_ event: StoreEvent) { self.event = event }
 
-    mutating func encoded(previousFrom history: (any WatchHistory)?) -> EncodedEvents {
-        guard let history, event.mayHavePrevious else {
-            if let plain { return plain }
-            let made = EncodedEvents(event.frame())
-            plain = made
-            return made
-        }
-        if let withPrevious { return withPrevious }
-        let made: EncodedEvents
-        if let previous = history.previousValue(of: event.key, before: event.modRevision) {
-            made = EncodedEvents(event.frame(previous: previous))
-        } else {
-            made = encoded(previousFrom: nil)
-        }
-        withPrevious = made
+    mutating func encoded(previousFrom history: (any WatchHistory)?) -> EncodedEvent {
+        if let made = history == nil ? plain : withPrevious { return made }
+        let made = event.encoded(previous: history.flatMap(event.previous))
+        if history == nil { plain = made } else { withPrevious = made }
         return made
     }
 }
 
-/// Encodes the events of one revision, of which each watcher may receive a different subset.
+/// Encodes the events of a new revision, of which each watcher may receive a different subset.
 struct RevisionEncoder {
-    private var events: [EventEncoder]
-    private var allPlain: EncodedEvents?
-    private var allWithPrevious: EncodedEvents?
+    private let events: [StoreEvent]
+    private let budget: MemoryBudget
+    /// The previous values that have been read, by the position of their event.
+    private var previous: [StoredBytes??] = []
+    /// The results of `all`, once they are known.
+    private var allPlain: EncodedEvents??
+    private var allWithPrevious: EncodedEvents??
+    /// The results for single events, which the watchers of many ranges often have in common.
+    private var singles: [Single: EncodedEvents] = [:]
 
-    init(_ events: [StoreEvent]) { self.events = events.map { EventEncoder($0) } }
+    private struct Single: Hashable {
+        let position: Int32
+        let hasPrevious: Bool
+    }
 
-    subscript(position: Int32) -> StoreEvent { events[Int(position)].event }
+    init(_ events: [StoreEvent], budget: MemoryBudget) {
+        self.events = events
+        self.budget = budget
+    }
 
-    /// Returns the encoded events at `positions`, which must be ascending and not empty. They
-    /// include their previous values if `history` is given.
+    subscript(position: Int32) -> StoreEvent { events[position] }
+
+    /// Returns the events at `positions`, which must be ascending and not empty. They include their
+    /// previous values if `history` is given. Returns `nil` if the budget has no room for them.
     mutating func encoded(
         _ positions: [Int32], previousFrom history: (any WatchHistory)?
-    ) -> EncodedEvents {
-        if positions.count == 1 {
-            return events[Int(positions[0])].encoded(previousFrom: history)
-        }
-        let isAll = positions.count == events.count
-        if isAll, let made = history == nil ? allPlain : allWithPrevious { return made }
-        let made = EncodedEvents(
-            positions.map { events[Int($0)].encoded(previousFrom: history)[0] })
-        if isAll {
-            if history == nil { allPlain = made } else { allWithPrevious = made }
-        }
+    ) -> EncodedEvents? {
+        if positions.count == events.count { return all(previousFrom: history) }
+        if positions.count > 1 { return admitted(positions.map { encoded(Int($0), history) }) }
+        let single = Single(position: positions[0], hasPrevious: history != nil)
+        if let made = singles[single] { return made }
+        let made = admitted([encoded(Int(single.position), history)])
+        singles[single] = made
         return made
+    }
+
+    /// Like `encoded`, for all events.
+    mutating func all(previousFrom history: (any WatchHistory)?) -> EncodedEvents? {
+        if let made = history == nil ? allPlain : allWithPrevious { return made }
+        let made = admitted(events.indices.map { encoded($0, history) })
+        if history == nil { allPlain = .some(made) } else { allWithPrevious = .some(made) }
+        return made
+    }
+
+    private mutating func encoded(_ position: Int, _ history: (any WatchHistory)?) -> EncodedEvent {
+        let event = events[position]
+        guard let history else { return event.encoded() }
+        // A single event is copied, so that a full outbox keeps no states of the database.
+        if events.count == 1 { return event.encoded(previous: event.previous(in: history)).copied }
+        if previous.isEmpty { previous = Array(repeating: nil, count: events.count) }
+        if case .some(let known) = previous[position] { return event.encoded(previous: known) }
+        let record = event.previous(in: history)
+        previous[position] = .some(record)
+        return event.encoded(previous: record)
+    }
+
+    private func admitted(_ events: [EncodedEvent]) -> EncodedEvents? {
+        let bytes = events.reduce(0) { $0 + $1.memoryBytes }
+        return budget.admits(bytes, .events) ? EncodedEvents(events, budget: budget) : nil
     }
 }

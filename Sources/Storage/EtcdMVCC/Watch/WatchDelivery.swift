@@ -23,11 +23,10 @@ package enum WatchDelivery: Sendable {
     /// The watch ID in responses that are for no watcher, or for all watchers of the stream.
     package static let noWatcher: Int64 = -1
 
-    package var eventCount: Int {
-        if case .events(_, _, _, let events) = self { events.count } else { 0 }
+    var encodedEvents: EncodedEvents? {
+        if case .events(_, _, _, let events) = self { events } else { nil }
     }
 
-    var byteCount: Int {
-        if case .events(_, _, _, let events) = self { events.byteCount } else { 0 }
-    }
+    package var eventCount: Int { encodedEvents?.count ?? 0 }
+    package var byteCount: Int { encodedEvents?.byteCount ?? 0 }
 }

@@ -1,5 +1,6 @@
 //  The watchers' interface to the store.
 
+package import EtcdProto
 package import RuntimeCore
 
 /// The past revisions of the store, as watchers need them. `WatchHub` reads them on the apply
@@ -15,12 +16,13 @@ package protocol WatchHistory: AnyObject {
 
     /// Calls `body` with the events of the revisions `from...through`, in order. Stops after
     /// `maxRevisions` revisions that have events, but never within a revision. Returns the last
-    /// revision that it has covered.
+    /// revision that it has covered. If `body` returns false, it stops at once, and returns the
+    /// revision of that event.
     func events(
-        from: Int64, through: Int64, maxRevisions: Int, _ body: (StoreEvent) -> Void
+        from: Int64, through: Int64, maxRevisions: Int, _ body: (StoreEvent) -> Bool
     ) -> Int64
 
     /// The encoded KeyValue of `key` before `revision`; `nil` if the key did not exist, or if the
     /// record can no longer be read.
-    func previousValue(of key: Bytes, before revision: Int64) -> Bytes?
+    func previousValue(of key: Bytes, before revision: Int64) -> StoredBytes?
 }

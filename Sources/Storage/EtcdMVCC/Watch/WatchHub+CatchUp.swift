@@ -55,7 +55,7 @@ extension WatchHub {
         for number in batch where watchers[number].next >= earliest {
             cursor = min(cursor, watchers[number].next)
         }
-        var window = CatchUpWindow(random: random.split())
+        var window = CatchUpWindow(random: random.split(), budget: settings.budget)
         for number in batch where watchers[number].next >= cursor {
             let watcher = watchers[number]
             window.add(
@@ -70,6 +70,7 @@ extension WatchHub {
             ) { event in
                 bytes += event.record.count + CatchUpBudget.eventBytes
                 collect(event, in: &window)
+                return window.hasReaders
             }
             if history.isCorrupted { return }
             precondition(last >= start, "history makes no progress")
@@ -90,7 +91,18 @@ extension WatchHub {
             }
             let needsPrevious = window.collectors[index].options.contains(.previous)
             let encoded = encoder.encoded(previousFrom: needsPrevious ? history : nil)
-            window.collectors[index].append(encoded[0], revision: event.modRevision)
+            window.collectors[index].append(encoded, revision: event.modRevision)
+            if !window.charge(index) { starve(&window.collectors[index]) }
+        }
+    }
+
+    /// Drops the collected events, and suspends their watchers until there may be memory again.
+    private func starve(_ collector: inout CatchUpCollector) {
+        guard let batch = collector.take() else { return }
+        for number in exchange(&collector.members, with: []) {
+            watchers[number].next = batch.firstRevision
+            setPace(.stalled, of: number)
+            starved.append(reference(to: number))
         }
     }
 
@@ -101,8 +113,9 @@ extension WatchHub {
     ///   header, because some clients resume at that revision.
     private func flush(_ collector: inout CatchUpCollector, through last: Int64) {
         guard let batch = collector.take() else { return }
+        let events = EncodedEvents(batch.events, budget: settings.budget)
         collector.members.removeAll { number in
-            if offer(batch.events, to: number, revision: last) {
+            if offer(events, to: number, revision: last) {
                 watchers[number].next = batch.lastRevision + 1
                 return false
             }
@@ -167,8 +180,30 @@ private struct CatchUpWindow: ~Copyable {
     private(set) var members: [(number: Int32, next: Int64)] = []
     private var kinds: [Kind: Int] = [:]
     private var group: WatcherGroup
+    /// The account of the collectors, whose events belong to no connection yet.
+    private let memory: ClientMemory
+    /// Whether one response may still grow beyond the memory budget. A pass that begins with room
+    /// allows that once, because a revision cannot be divided.
+    private var hasExemption: Bool
 
-    init(random: RandomSource) { group = WatcherGroup(random: random) }
+    init(random: RandomSource, budget: MemoryBudget) {
+        group = WatcherGroup(random: random)
+        memory = ClientMemory(client: "", budget: budget)
+        hasExemption = budget.hasRoom(for: .events)
+    }
+
+    /// Counts the growth of a collector against the memory budget. Returns false if there is no
+    /// room for it.
+    mutating func charge(_ index: Int) -> Bool {
+        let bytes = collectors[index].memoryBytes
+        guard bytes - collectors[index].chargedBytes > MemoryBudget.smallBytes else { return true }
+        if !collectors[index].isExempt, !memory.budget.admits(bytes, .events) {
+            guard exchange(&hasExemption, with: false) else { return false }
+            collectors[index].isExempt = true
+        }
+        collectors[index].charge(to: memory)
+        return true
+    }
 
     /// Adds a watcher to the pass. Watchers that need the same events share a collector, so the
     /// events are encoded only once.
@@ -203,7 +238,13 @@ private struct CatchUpCollector {
     let options: Watcher.Options
     let next: Int64
     var members: [Int32]
-    private var frames: [Bytes] = []
+    /// Whether the current response may exceed the memory budget.
+    var isExempt = false
+    /// The memory of the collected events, and the part of it that `charge` counts.
+    private(set) var memoryBytes = 0
+    private(set) var chargedBytes = 0
+    private var charge: MemoryCharge?
+    private var events: [EncodedEvent] = []
     private var bytes = 0
     private var revisions = 0
     private var firstRevision: Int64 = 0
@@ -221,24 +262,31 @@ private struct CatchUpCollector {
 
     /// Whether the response must be delivered before an event of `revision` is added.
     func isComplete(before revision: Int64, _ settings: WatchHub.Settings) -> Bool {
-        revision != lastRevision
-            && (revisions >= settings.responseRevisionsMax || bytes >= settings.responseBytesMax)
+        guard revision != lastRevision else { return false }
+        if memoryBytes >= MemoryBudget.smallBytes / 2, settings.budget.isScarce(.events) {
+            return true
+        }
+        return revisions >= settings.responseRevisionsMax || bytes >= settings.responseBytesMax
     }
 
-    mutating func append(_ frame: Bytes, revision: Int64) {
-        if frames.isEmpty { firstRevision = revision }
-        if frames.isEmpty || revision != lastRevision { revisions += 1 }
+    mutating func append(_ event: EncodedEvent, revision: Int64) {
+        if events.isEmpty { firstRevision = revision }
+        if events.isEmpty || revision != lastRevision { revisions += 1 }
         lastRevision = revision
-        frames.append(frame)
-        bytes += frame.count
+        events.append(event)
+        bytes += event.byteCount
+        memoryBytes += event.memoryBytes
     }
 
-    mutating func take() -> (events: EncodedEvents, firstRevision: Int64, lastRevision: Int64)? {
-        if frames.isEmpty { return nil }
-        let events = EncodedEvents(frames)
-        frames = []
-        bytes = 0
-        revisions = 0
+    mutating func charge(to memory: ClientMemory) {
+        charge = charge ?? MemoryCharge(0, .events, to: memory)
+        charge?.resize(to: memoryBytes)
+        chargedBytes = memoryBytes
+    }
+
+    mutating func take() -> (events: [EncodedEvent], firstRevision: Int64, lastRevision: Int64)? {
+        if events.isEmpty { return nil }
+        defer { self = CatchUpCollector(options: options, next: next, members: members) }
         return (events, firstRevision, lastRevision)
     }
 }

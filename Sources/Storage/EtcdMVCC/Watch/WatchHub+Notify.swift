@@ -1,25 +1,26 @@
 //  Delivers new writes to synced watchers.
 
 import EtcdProto
+import RuntimeCore
 
 extension WatchHub {
     /// Notifies the synced watchers of a write. `events` are all events of `revision`, in order.
     package func notify(revision: Int64, _ events: [StoreEvent]) {
         precondition(revision > self.revision, "revisions must ascend")
         self.revision = revision
+        var encoder = RevisionEncoder(events, budget: settings.budget)
         if events.count == 1 {
-            notify(events[0])
+            notify(events[0], &encoder)
         } else {
-            notifySeveral(events)
+            for match in group.match(events) { deliver(match, of: &encoder) }
         }
     }
 
-    private func notify(_ event: StoreEvent) {
-        var encoder = EventEncoder(event)
+    private func notify(_ event: StoreEvent, _ encoder: inout RevisionEncoder) {
         group.forEachMember(containing: event.key) { number in
             guard takes(number, event) else { return }
             let needsPrevious = watchers[number].options.contains(.previous)
-            send(encoder.encoded(previousFrom: needsPrevious ? history : nil), to: number)
+            send(encoder.all(previousFrom: needsPrevious ? history : nil), to: number)
         }
     }
 
@@ -28,47 +29,39 @@ extension WatchHub {
             && watchers[number].options.wants(event)
     }
 
-    /// Delivers a revision with several events. It first finds the events in each watched range,
-    /// and then filters them once for each combination of options that the watchers of that range
-    /// have.
-    private func notifySeveral(_ events: [StoreEvent]) {
-        var encoder = RevisionEncoder(events)
-        for match in group.match(events) { deliver(match, of: &encoder) }
+    /// The events of a revision for one range and one combination of options.
+    private enum Selection {
+        case nothing
+        /// The events are `nil` if the memory budget has no room for them.
+        case events(EncodedEvents?)
     }
 
+    /// Delivers the events of a revision that are in one watched range. It filters them once for
+    /// each combination of options that the watchers of that range have.
     private func deliver(_ match: WatcherGroup.Match, of encoder: inout RevisionEncoder) {
-        // One entry for each combination of options. Outer `nil`: not encoded yet; inner `nil`: no
-        // events.
-        var made = [EncodedEvents??](
-            repeating: nil, count: Int(Watcher.Options.content.rawValue) + 1)
+        var made = [Selection?](repeating: nil, count: Int(Watcher.Options.content.rawValue) + 1)
         group.forEachMember(of: match.place) { number in
             guard watchers[number].pace == .synced, watchers[number].next <= revision
             else { return }
             let options = watchers[number].options.intersection(.content)
-            let events: EncodedEvents?
-            if let known = made[Int(options.rawValue)] {
-                events = known
-            } else {
+            let slot = Int(options.rawValue)
+            if made[slot] == nil {
                 let wanted = match.events.filter { options.wants(encoder[$0]) }
-                events =
+                let source = options.contains(.previous) ? history : nil
+                made[slot] =
                     wanted.isEmpty
-                    ? nil
-                    : encoder.encoded(
-                        wanted, previousFrom: options.contains(.previous) ? history : nil)
-                made[Int(options.rawValue)] = .some(events)
+                    ? .nothing : .events(encoder.encoded(wanted, previousFrom: source))
             }
-            if let events { send(events, to: number) }
+            if case .events(let events) = made[slot] { send(events, to: number) }
         }
     }
 
-    /// Adds events of the current revision to the outbox of a synced watcher. If it is full, the
-    /// watcher reads them from history later.
-    private func send(_ events: EncodedEvents, to number: Int32) {
-        let isTaken = offer(events, to: number, revision: revision)
-        if !isTaken {
-            watchers[number].next = revision
-            stall(number)
-        }
+    /// Adds events of the current revision to the outbox of a synced watcher. If that is full, or
+    /// if there was no memory for the events, the watcher reads them from the history later.
+    private func send(_ events: EncodedEvents?, to number: Int32) {
+        if let events, offer(events, to: number, revision: revision) { return }
+        watchers[number].next = revision
+        if events == nil { enqueue(number) } else { stall(number) }
     }
 
     func offer(_ events: EncodedEvents, to number: Int32, revision: Int64) -> Bool {
@@ -78,8 +71,7 @@ extension WatchHub {
         let isTaken = streams[stream].outbox.offer(
             .events(
                 id: watchers[number].id, revision: revision,
-                mayFragment: watchers[number].options.contains(.fragments), events),
-            events: count, bytes: events.byteCount)
+                mayFragment: watchers[number].options.contains(.fragments), events))
         guard isTaken else { return false }
         watchers[number].isQuiet = false
         eventsSent &+= UInt64(count)

@@ -55,6 +55,9 @@ package final class WatchHub {
 
     /// Watchers that wait to read history, longest wait first; may include removed ones.
     var queue: Deque<WatcherReference> = []
+    /// The stalled watchers for whose next events there was no memory, and when they try again.
+    var starved: [WatcherReference] = []
+    private var retryAt: Instant?
     /// The timers for progress notifications: one for each stream with `hasTimer`, and possibly
     /// some of closed streams.
     private var timers: Heap<ProgressTimer> = []
@@ -220,8 +223,10 @@ package final class WatchHub {
     /// (`WatchOutbox.takeWantsDrainNotice`).
     package func drained(_ streamID: UInt64) {
         guard let number = streamNumbers[streamID] else { return }
-        let stalled = streams[number].stalled
-        streams[number].stalled = []
+        resume(exchange(&streams[number].stalled, with: []))
+    }
+
+    private func resume(_ stalled: [WatcherReference]) {
         for reference in stalled where isCurrent(reference) {
             let watcher = reference.number
             if watchers[watcher].pace == .stalled { enqueue(watcher) }
@@ -248,7 +253,15 @@ package final class WatchHub {
         precondition(history.currentRevision == revision, "the hub was not notified of a write")
         removals = 0
         removeClosed()
+        if let due = retryAt, due <= now {
+            retryAt = nil
+            resume(exchange(&starved, with: []))
+        }
         catchUp()
+        if !starved.isEmpty, retryAt == nil {
+            retryAt = now.advanced(byMilliseconds: settings.memoryRetryMilliseconds)
+            settings.budget.noteShortage(of: .events)
+        }
         while let timer = timers.min, timer.due <= now {
             timers.removeMin()
             fire(timer, now: now)
@@ -257,7 +270,9 @@ package final class WatchHub {
 
     /// When to call `run` next; a time in the past means at once.
     package var wakeAt: Instant? {
-        queue.isEmpty && closing.isEmpty ? timers.min?.due : Instant(nanoseconds: 0)
+        guard queue.isEmpty, closing.isEmpty else { return Instant(nanoseconds: 0) }
+        guard let due = timers.min?.due else { return retryAt }
+        return min(due, retryAt ?? due)
     }
 
     private func startTimer(of number: Int32, now: Instant) {
@@ -286,8 +301,7 @@ package final class WatchHub {
             watchers[watcher].isQuiet = true
             if isDue,
                 streams[number].outbox.offer(
-                    .progress(id: watchers[watcher].id, revision: revision),
-                    events: 0, bytes: 0)
+                    .progress(id: watchers[watcher].id, revision: revision))
             {
                 markDirty(number)
             }
@@ -317,6 +331,7 @@ package final class WatchHub {
             watchers[number] = watcher
         }
         group.add(number, at: range)
+        streams[stream].outbox.countWatchers(bytes: Watcher.memoryBytes(of: range))
         streams[stream].watchers.insert(number, hash: hash(id))
         streams[stream].latestStart = max(streams[stream].latestStart, next)
         updateOutboxBounds(stream)
@@ -326,6 +341,8 @@ package final class WatchHub {
     func remove(_ number: Int32) {
         let id = watchers[number].id
         let stream = watchers[number].stream
+        streams[stream].outbox.countWatchers(
+            bytes: -Watcher.memoryBytes(of: group.range(of: number)))
         vacate(number)
         streams[stream].watchers.remove(number, hash: hash(id))
         updateOutboxBounds(stream)
@@ -388,7 +405,7 @@ package final class WatchHub {
         streams[watchers[number].stream].slowCount += change
     }
 
-    private func enqueue(_ number: Int32) {
+    func enqueue(_ number: Int32) {
         setPace(.queued, of: number)
         queue.append(reference(to: number))
     }

@@ -2,15 +2,17 @@
 //  threads share.
 
 import DequeModule
+import EtcdProto
 package import RuntimeCore
 import Synchronization
 
 /// The queue of responses (deliveries) that wait to be sent on one client's watch stream.
 ///
 /// The hub adds them on the apply thread, and the stream's event loop takes them. Events are
-/// accepted up to a limit. Beyond it, the hub suspends the watcher until it learns that there is
-/// room again. So the event loop must call `takeWantsDrainNotice` after every `take`, and have
-/// `WatchHub.drained` called if that returns true.
+/// accepted up to a limit, which is low while memory is scarce. Beyond it, the hub suspends the
+/// watcher until it learns that there is room again. So the event loop must call
+/// `takeWantsDrainNotice` after every `take`, and have `WatchHub.drained` called if that returns
+/// true.
 ///
 /// Responses to the client's own requests are always accepted. To bound them, the event loop reads
 /// no further requests from the stream while `isOverfull`. The outbox also counts the requests on
@@ -34,26 +36,31 @@ package final class WatchOutbox: Sendable {
         var bytesMax = 0
         var bytes = 0
         var events = 0
-        /// The number of queued bytes that have been reported to the client's `ClientMemory`.
+        /// The memory of the queued events, and the part of it that the connection's account shows.
+        var memoryBytes = 0
         var counted = 0
+        var watcherBytes = 0
+        /// One element for each queued list of events whose records are still in the database.
+        var pins: Deque<DatabasePin> = []
+        var isClosed = false
         var wantsDrainNotice = false
 
         var isFull: Bool { deliveries.count >= deliveriesMax || bytes >= bytesMax }
 
-        /// Reports the queued bytes beyond `uncountedBytes`, which most streams never reach, to
-        /// `memory`.
+        /// Reports the memory of the queued events to `memory`, unless it is as little as most
+        /// streams have.
         mutating func count(for memory: ClientMemory?) {
-            let excess = max(0, bytes - WatchOutbox.uncountedBytes)
-            guard excess != counted, let memory else { return }
-            memory.add(excess - counted, .events)
-            counted = excess
+            let bytes = memoryBytes > MemoryBudget.smallBytes ? memoryBytes : 0
+            guard bytes != counted else { return }
+            memory?.add(bytes - counted, .events, isShared: true)
+            counted = bytes
         }
 
-        /// Returns whether all streams of this client together exceed their memory limit for
-        /// events, and this stream contributes to that.
+        /// Returns whether memory is scarce, and this stream has as much as it may have then.
         func exceedsShare(of memory: ClientMemory?) -> Bool {
-            counted > 0 && memory?.isExceeded(.events) ?? false
+            memoryBytes >= WatchOutbox.scarceBytesMax && memory?.budget.isScarce(.events) == true
         }
+
         /// Whether a delivery of any size is accepted. The hub is told that there is room only once
         /// this is true. Otherwise it would read and encode an event that is larger than the limit,
         /// only to have it rejected.
@@ -74,7 +81,7 @@ package final class WatchOutbox: Sendable {
     }
 
     private static let keptDeliveries = 32
-    private static let uncountedBytes = 64 << 10
+    private static let scarceBytesMax = 32 << 10
 
     /// Creates an empty outbox. The hub sets its limits when it opens the stream.
     ///
@@ -85,21 +92,39 @@ package final class WatchOutbox: Sendable {
     }
 
     deinit {
-        let counted = state.withLock { $0.counted }
-        if counted > 0 { memory?.add(-counted, .events) }
-        memory?.add(-requestBytes.load(ordering: .sequentiallyConsistent), .requests)
+        close()
+        hold(-requestBytes.load(ordering: .sequentiallyConsistent))
     }
 
     // MARK: for the event loop
 
-    /// Removes and returns up to `max` deliveries, oldest first.
-    package func take(max: Int) -> [WatchDelivery] {
+    /// Drops all deliveries and accepts no more events, so that the memory of a closed stream is
+    /// free before the hub learns of its end.
+    package func close() {
         state.withLock { state in
-            let taken = Array(state.deliveries.prefix(max))
-            state.deliveries.removeFirst(taken.count)
-            for delivery in taken {
-                state.bytes -= delivery.byteCount
-                state.events -= delivery.eventCount
+            memory?.add(-state.counted, .events, isShared: true)
+            memory?.add(-state.watcherBytes, .connections)
+            state = State(isClosed: true)
+        }
+    }
+
+    /// Removes and returns up to `max` deliveries, oldest first. Stops early when their events have
+    /// reached the size `bytes`.
+    package func take(max: Int, bytes: Int = .max) -> [WatchDelivery] {
+        state.withLock { state in
+            var taken: [WatchDelivery] = []
+            taken.reserveCapacity(min(max, state.deliveries.count))
+            let before = state.bytes
+            while taken.count < max, before - state.bytes < bytes,
+                let delivery = state.deliveries.popFirst()
+            {
+                taken.append(delivery)
+                guard let events = delivery.encodedEvents else { continue }
+                state.bytes -= events.byteCount
+                state.events -= events.count
+                if events === state.deliveries.first?.encodedEvents { continue }
+                state.memoryBytes -= events.memoryBytes
+                if events.isInPlace { _ = state.pins.popFirst() }
             }
             state.releaseMemory()
             state.count(for: memory)
@@ -137,7 +162,8 @@ package final class WatchOutbox: Sendable {
 
     private func hold(_ bytes: Int) {
         requestBytes.add(bytes, ordering: .sequentiallyConsistent)
-        memory?.add(bytes, .requests)
+        memory?.addExecuting(bytes)
+        memory?.add(bytes, .connections)
     }
 
     /// Requests a notification when there is room for requests again. Call it when the event loop
@@ -157,18 +183,26 @@ package final class WatchOutbox: Sendable {
 
     /// Adds a delivery if there is room. Otherwise returns false, and `takeWantsDrainNotice` later
     /// reports when there is room again.
-    func offer(_ delivery: WatchDelivery, events: Int, bytes: Int) -> Bool {
-        state.withLock { state in
-            if state.deliveries.count >= state.deliveriesMax
+    func offer(_ delivery: WatchDelivery) -> Bool {
+        let events = delivery.encodedEvents
+        let bytes = events?.byteCount ?? 0
+        return state.withLock { state in
+            // The same events for another watcher of this stream take no further memory.
+            let isRepeated = events != nil && events === state.deliveries.last?.encodedEvents
+            if state.isClosed || state.deliveries.count >= state.deliveriesMax
                 || (state.bytes + bytes > state.bytesMax && !state.acceptsAnySize)
-                || state.exceedsShare(of: memory)
+                || (!isRepeated && state.exceedsShare(of: memory))
             {
                 state.wantsDrainNotice = true
                 return false
             }
             state.add(delivery)
+            guard let events else { return true }
             state.bytes += bytes
-            state.events += events
+            state.events += events.count
+            if isRepeated { return true }
+            state.memoryBytes += events.memoryBytes
+            if events.isInPlace, let memory { state.pins.append(DatabasePin(for: memory)) }
             state.count(for: memory)
             return true
         }
@@ -186,6 +220,15 @@ package final class WatchOutbox: Sendable {
             let hasRoom = !state.isFull && !state.exceedsShare(of: memory)
             if !hasRoom { state.wantsDrainNotice = true }
             return hasRoom
+        }
+    }
+
+    /// Counts the memory of a new watcher, or that of a removed one if `bytes` is negative.
+    func countWatchers(bytes: Int) {
+        state.withLock { state in
+            if state.isClosed { return }
+            state.watcherBytes += bytes
+            memory?.add(bytes, .connections)
         }
     }
 

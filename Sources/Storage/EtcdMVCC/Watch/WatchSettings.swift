@@ -1,5 +1,7 @@
 //  The limits of watches, each with its reason.
 
+package import RuntimeCore
+
 extension WatchHub {
     /// Limits for the memory and the work of watches. Sizes in bytes.
     package struct Settings: Sendable {
@@ -32,8 +34,15 @@ extension WatchHub {
         /// The size after which a response with past events takes no further revision.
         package var responseBytesMax = 1 << 20
 
-        package init(progressMilliseconds: UInt64 = 600_000) {
+        /// The pause after which watchers try again if there was no memory for their events.
+        package var memoryRetryMilliseconds: UInt64 = 100
+        /// The memory for the clients of this member.
+        package var budget: MemoryBudget
+
+        package init(progressMilliseconds: UInt64 = 600_000, budget: MemoryBudget = MemoryBudget())
+        {
             self.progressMilliseconds = progressMilliseconds
+            self.budget = budget
         }
     }
 }

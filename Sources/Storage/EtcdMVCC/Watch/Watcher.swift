@@ -24,8 +24,8 @@ struct Watcher {
         case synced
         /// The watcher is behind, and waits in the hub's queue to get the events from `next` on.
         case queued
-        /// The watcher's outbox was full. When that has room again, it gets the events from `next`
-        /// on.
+        /// The watcher's outbox or the memory budget was full. When that has room again, it gets
+        /// the events from `next` on.
         case stalled
     }
 
@@ -43,6 +43,13 @@ struct Watcher {
     var isQuiet = true
 
     var isRemoved: Bool { stream < 0 }
+
+    /// Returns about how much memory a watcher of `range` takes. Its stream may keep a second copy
+    /// of the keys, to check permissions.
+    static func memoryBytes(of range: KeyRange) -> Int {
+        let endBytes = if case .before(let end) = range.end { end.count + 64 } else { 0 }
+        return 96 + 2 * (range.start.count + endBytes)
+    }
 }
 
 /// Refers to a watcher that may have been removed in the meantime.

@@ -15,7 +15,7 @@ extension Diagnosis {
             "snapshots cannot be received", 0
         ),
         (
-            "etcd_swift_client_memory_exceeded_total", "client-memory",
+            "etcd_swift_client_memory_evictions_total", "client-memory",
             "clients use too much memory", 0
         ),
         ("etcd_swift_audit_records_lost_total", "lost-audit-records", "audit records are lost", 0),

@@ -98,7 +98,7 @@ final class CallClient {
     }
 
     /// The bytes of unfinished requests that the connection counts.
-    var heldBytes: Int? { session?.collectedBytes }
+    var heldBytes: Int? { session?.streams.reduce(0) { $0 + $1.collectedBytes } }
     /// Whether the fields of a request are still retained.
     var holdsFields: Bool { session?.fields.value(of: ":path") != nil }
 

@@ -36,8 +36,17 @@ private final class EagerSender: GRPCServerStreamDelegate {
 private struct Parts: MessageParts {
     static let bytes = 20_000
 
-    func next() -> [UInt8] { [UInt8](repeating: 7, count: Parts.bytes) }
-    func detach() {}
+    var left: Int
+    let memoryBytes = 0
+    let eventBytes = 0
+    let isInPlace = false
+
+    var isAtEnd: Bool { left == 0 }
+
+    mutating func next(bytes: Int) -> [UInt8] {
+        left -= 1
+        return [UInt8](repeating: 7, count: Parts.bytes)
+    }
 }
 
 /// Has work for ten flushes.
@@ -99,7 +108,7 @@ struct HTTP2WorkBudgetTests {
         let other = BusyConnection(client.loop)
         client.loop.add(other)
         client.loop.flushLater(other)
-        client.script.streams[0].send(size: 3 * Parts.bytes, Parts(), on: ImmediatePool())
+        client.script.streams[0].send(size: 3 * Parts.bytes, Parts(left: 3), on: ImmediatePool())
         #expect(try client.channel.bytesSentNow().count / Parts.bytes == 3)
     }
 

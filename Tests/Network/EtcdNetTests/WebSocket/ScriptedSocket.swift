@@ -37,7 +37,7 @@ final class ScriptedSocket: HTTPBodySink {
     func receive(_ chunk: ByteBuffer) -> EventLoopFuture<Void> {
         log.append(String(buffer: chunk))
         guard appliesBackPressure else {
-            writer.send(text: chunk)
+            writer.send(text: chunk, isFinal: true)
             return writer.eventLoop.makeSucceededVoidFuture()
         }
         let promise = writer.eventLoop.makePromise(of: Void.self)

@@ -66,7 +66,7 @@ struct WebSocketTests {
             try bytes(client) == Array(Self.accepted.utf8) + [0x81, 126, 1, 44] + Array(long.utf8))
         let socket = try #require(client.script.sockets.first)
         let huge = ByteBuffer(repeating: 0x79, count: 70_000)
-        socket.writer.send(text: huge)
+        socket.writer.send(text: huge, isFinal: true)
         let head: [UInt8] = [0x81, 127, 0, 0, 0, 0, 0, 1, 0x11, 0x70]
         #expect(try bytes(client) == head + Array(huge.readableBytesView))
     }
@@ -138,7 +138,7 @@ struct WebSocketTests {
         #expect(socket.log == ["connectionClosed"])
         #expect(socket.closed == 1)
         #expect(!socket.writer.isOpen)
-        socket.writer.send(text: ByteBuffer(string: "late"))
+        socket.writer.send(text: ByteBuffer(string: "late"), isFinal: true)
         client.endInput()
         #expect(try bytes(client) == [])
         #expect(!client.isOpen)
@@ -234,7 +234,7 @@ struct WebSocketTests {
     @Test("the server ends after queued messages, without a close frame")
     func finish() throws {
         let (client, socket) = try connected()
-        socket.writer.send(text: ByteBuffer(string: "bye"))
+        socket.writer.send(text: ByteBuffer(string: "bye"), isFinal: true)
         socket.writer.finish()
         #expect(try bytes(client) == [0x81, 3] + "bye".utf8)
         #expect(socket.closed == 0)

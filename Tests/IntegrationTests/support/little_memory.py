@@ -1,0 +1,27 @@
+"""Members that believe that their control group has little memory, and the use of their memory budget."""
+
+import re
+
+import pytest
+
+import harness
+
+# The member only reads its limit, so a file suffices. That needs no right to create control groups.
+SCRIPT = """mount -t tmpfs none /sys/fs/cgroup && mkdir /sys/fs/cgroup/memory &&
+    echo "$0" | tee /sys/fs/cgroup/memory.max >/sys/fs/cgroup/memory/memory.limit_in_bytes && exec "$@" """
+
+
+def limited(member, mib):
+    """Gives a member or a proxy that has not started a limit of `mib` MiB, which the kernel does not enforce."""
+    member.wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-c", SCRIPT, str(mib << 20)]
+    if harness.run([*member.wrapper, "true"]).returncode:
+        pytest.skip("needs a mount namespace")
+    return member
+
+
+def metric(member, name="bytes"):
+    """Returns the sum of all series of the metric etcd_swift_client_memory_`name`."""
+    page = member.request("GET", "/metrics").body.decode()
+    values = re.findall(rf"^etcd_swift_client_memory_{name}\b\S* (\S+)", page, re.MULTILINE)
+    assert values
+    return sum(map(float, values))
