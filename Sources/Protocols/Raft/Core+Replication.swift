@@ -90,7 +90,9 @@ extension Core {
                 from: progress.next, through: log.lastIndex, bytesMax: settings.maxMessageBytes)
             : []
         guard evenIfEmpty || !entries.isEmpty else { return false }
-        tracker.members[member].sent(entries: entries.count, commit: log.committed)
+        tracker.members[member].sent(
+            entries: entries.count, bytes: entries.reduce(0) { $0 + $1.data.count },
+            commit: log.committed)
         send(
             Message(
                 .append, to: progress.id, logTerm: previousTerm, index: previous,

@@ -103,7 +103,8 @@ struct Core: ~Copyable {
         durableVote = hardState.vote
         tracker = ProgressTracker(
             configuration: confState.normalised, next: log.lastIndex.next,
-            inflightMax: settings.maxInflightMessages)
+            window: Inflights(
+                capacity: settings.maxInflightMessages, bytesMax: settings.maxInflightBytes))
         self.log = log
         drawElectionTimeout()
     }

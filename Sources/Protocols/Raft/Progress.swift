@@ -1,29 +1,38 @@
 //  The leader's view of the replication progress, and flow control.
 
-/// The last indexes of the append messages in flight to one member, oldest first.
+/// The last indexes and the sizes of the append messages in flight to one member, oldest first.
 ///
 /// A ring buffer that grows up to its capacity, so that idle members need little memory.
 struct Inflights: Sendable {
-    private var ring: [LogIndex] = []
+    private typealias Append = (last: LogIndex, bytes: Int)
+
+    private var ring: [Append] = []
     private var start = 0
     /// Invariant: `count <= capacity` and `count <= ring.count`.
     private(set) var count = 0
+    private var bytes = 0
     private let capacity: Int
+    private let bytesMax: Int
 
-    init(capacity: Int) { self.capacity = capacity }
+    init(capacity: Int, bytesMax: Int) {
+        self.capacity = capacity
+        self.bytesMax = bytesMax
+    }
 
-    var isFull: Bool { count == capacity }
+    var isFull: Bool { count == capacity || bytes >= bytesMax }
 
-    mutating func add(_ last: LogIndex) {
+    mutating func add(_ last: LogIndex, bytes size: Int) {
         precondition(!isFull, "sent beyond the window")
         if count == ring.count { grow() }
-        ring[(start + count) % ring.count] = last
+        ring[(start + count) % ring.count] = (last, size)
+        bytes += size
         count += 1
     }
 
     /// Removes the messages whose last index is at most `index`: the member has received them.
     mutating func free(upTo index: LogIndex) {
-        while count > 0 && ring[start] <= index {
+        while count > 0 && ring[start].last <= index {
+            bytes -= ring[start].bytes
             start = (start + 1) % ring.count
             count -= 1
         }
@@ -32,13 +41,14 @@ struct Inflights: Sendable {
     mutating func removeAll() {
         start = 0
         count = 0
+        bytes = 0
     }
 
     private mutating func grow() {
-        var larger: [LogIndex] = []
+        var larger: [Append] = []
         larger.reserveCapacity(min(capacity, max(4, ring.count * 2)))
         for offset in 0..<count { larger.append(ring[(start + offset) % ring.count]) }
-        while larger.count < min(capacity, max(4, ring.count * 2)) { larger.append(0) }
+        while larger.count < min(capacity, max(4, ring.count * 2)) { larger.append((0, 0)) }
         ring = larger
         start = 0
     }
@@ -80,11 +90,11 @@ struct Progress: Sendable {
     private(set) var sentCommit: LogIndex = 0
     private var inflights: Inflights
 
-    init(id: MemberID, next: LogIndex, inflightMax: Int) {
+    init(id: MemberID, next: LogIndex, window: Inflights) {
         self.id = id
         match = 0
         self.next = max(next, 1)
-        inflights = Inflights(capacity: inflightMax)
+        inflights = window
     }
 
     /// Whether the next append may carry entries. If not, only an empty append may be sent; its
@@ -191,11 +201,11 @@ struct Progress: Sendable {
 
     /// Records an append with this number of entries. In probe state, `next` does not advance, so
     /// the leader probes at the same index again if the append is lost.
-    mutating func sent(entries: Int, commit: LogIndex) {
+    mutating func sent(entries: Int, bytes: Int, commit: LogIndex) {
         sentCommit = max(sentCommit, commit)
         if state == .replicate, entries > 0 {
             next = next + entries
-            inflights.add(next - 1)
+            inflights.add(next - 1, bytes: bytes)
         } else if entries > 0 {
             hasProbed = true
         }
@@ -239,11 +249,12 @@ struct ProgressTracker: Sendable {
     var members: [Progress] = []
     /// The votes received in the current campaign.
     private var votes: [(id: MemberID, granted: Bool)] = []
-    private let inflightMax: Int
+    /// The empty window with which each member begins.
+    private let window: Inflights
 
-    init(configuration: ConfState, next: LogIndex, inflightMax: Int) {
+    init(configuration: ConfState, next: LogIndex, window: Inflights) {
         self.configuration = ConfState()
-        self.inflightMax = inflightMax
+        self.window = window
         adopt(configuration, next: next)
     }
 
@@ -257,7 +268,7 @@ struct ProgressTracker: Sendable {
         let ids = configuration.allMembers
         members.removeAll { !ids.contains($0.id) }
         for id in ids where position(of: id) == nil {
-            var progress = Progress(id: id, next: next, inflightMax: inflightMax)
+            var progress = Progress(id: id, next: next, window: window)
             progress.recentActive = true
             members.insert(progress, at: members.firstIndex { $0.id > id } ?? members.endIndex)
         }

@@ -150,6 +150,7 @@ package final class Replica: Sendable {
             id: members.localID, electionTicks: electionTicks, heartbeatTicks: 1)
         raft.preVote = configuration.preVote
         raft.maxUncommittedBytes = min(raft.maxUncommittedBytes, configuration.memoryBytes / 4)
+        raft.maxInflightBytes = configuration.memoryBytes / 16
         var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
             snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)

@@ -88,17 +88,17 @@ struct QuorumTests {
         #expect(state.committedIndex { $0 >= 4 ? 9 : 0 } == 0)
     }
 
-    @Test("the window of messages in flight behaves like a list")
+    @Test("the window of messages in flight is a list with a limited length and size")
     func inflights() {
         var random = RandomSource(seed: 9)
         for capacity in [1, 2, 3, 8, 50] {
-            var window = Inflights(capacity: capacity)
+            var window = Inflights(capacity: capacity, bytesMax: 13)
             var list: [LogIndex] = []
             var next: LogIndex = 1
             for _ in 0..<500 {
-                if random.oneIn(2), list.count < capacity {
+                if random.oneIn(2), list.count < min(capacity, 7) {
                     next = next + random.below(3) + 1
-                    window.add(next)
+                    window.add(next, bytes: 2)
                     list.append(next)
                 } else {
                     let upTo = LogIndex(UInt64(random.below(Int(next.rawValue) + 1)))
@@ -106,7 +106,7 @@ struct QuorumTests {
                     list.removeAll { $0 <= upTo }
                 }
                 #expect(window.count == list.count)
-                #expect(window.isFull == (list.count == capacity))
+                #expect(window.isFull == (list.count == min(capacity, 7)))
             }
         }
     }
