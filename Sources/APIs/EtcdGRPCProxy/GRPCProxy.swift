@@ -67,7 +67,7 @@ package final class GRPCProxy: Sendable {
         let budget = cluster.connection.budget
         // The proxy holds each response as a whole.
         cluster.connection.messageBytesMax = min(
-            cluster.connection.messageBytesMax, budget?.limit ?? .max)
+            cluster.connection.messageBytesMax, budget?.allocationMax ?? .max)
         connections = MemberConnections(cluster, tls: tls, loops: loops.all)
         let clients = connections.clients
         let client = clients[clients.count - 1]

@@ -118,6 +118,8 @@ package final class MemoryCharge: Sendable {
         let ticket = ticket.load(ordering: .sequentiallyConsistent)
         if ticket != 0, let waiter = memory.budget.waiters.withLock({ $0.remove(ticket) }) {
             memory.budget.wanted.add(-waiter.bytes, kind)
+            // A smaller reservation may have waited behind this one.
+            memory.budget.grantWaiting()
         }
         resize(to: 0)
     }

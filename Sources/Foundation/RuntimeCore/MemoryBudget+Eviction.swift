@@ -107,7 +107,9 @@ extension MemoryBudget {
                 let all = holders.open.values.map(\.memory.holding).sorted { $0.bytes > $1.bytes }
                 reports.append(.shortage(largest: Array(all.prefix(Self.reportedHolders))))
             }
-            for kind in short where !hasRoom(for: kind) { evictStalled(of: kind, &holders) }
+            for kind in short where wanted[kind] > 0 || !hasRoom(for: kind) {
+                evictStalled(of: kind, &holders)
+            }
             if keepsTooManyPages, let oldest = holders.pins.min(by: { $0.key < $1.key }),
                 let holder = holders.open[oldest.value]
             {

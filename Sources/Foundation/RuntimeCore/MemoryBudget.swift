@@ -77,9 +77,17 @@ package final class MemoryBudget: Sendable {
     /// The bytes that one stream may prepare ahead of its client.
     package func bufferBytes(for kind: Kind) -> Int { isScarce(kind) ? 32 << 10 : 256 << 10 }
 
-    /// Whether there is room for one more allocation of any size. Each kind may always use an
-    /// eighth of the limit, so that slow lists do not stop writes, for example.
-    package func hasRoom(for kind: Kind) -> Bool { used.total < limit || used[kind] < limit / 8 }
+    /// The size of the largest single allocation, which is admitted only beside little else.
+    package var allocationMax: Int { limit + limit / 2 }
+
+    /// Returns whether an allocation exceeds what its kind may always use.
+    package func isHuge(_ bytes: Int) -> Bool { bytes > limit / 8 }
+
+    /// Whether there is room for one more allocation, which may end beyond the limit. Each kind may
+    /// always use an eighth of the limit, so that slow lists do not stop writes, for example.
+    package func hasRoom(for kind: Kind, bytes: Int = 0) -> Bool {
+        used.total < min(limit, allocationMax - bytes) || used[kind] < limit / 8
+    }
 
     /// Returns whether `bytes` may be allocated now. Small allocations and light connections pass
     /// the waiting ones, and may exceed the limit to some extent.
@@ -90,7 +98,7 @@ package final class MemoryBudget: Sendable {
         let isLight = heldBytes + bytes <= Self.lightBytes
         if isSmall, isLight || used.total < limit + limit / 4 * 3 { return true }
         if isLight, used.total < limit + limit / 4 { return true }
-        return wanted[kind] == 0 && hasRoom(for: kind)
+        return wanted[kind] == 0 && hasRoom(for: kind, bytes: bytes)
     }
 
     /// Grants the waiting reservations for which there is room.
@@ -98,7 +106,9 @@ package final class MemoryBudget: Sendable {
         guard wanted.total > 0 else { return }
         for kind in Kind.allCases {
             while wanted[kind] > 0, hasRoom(for: kind),
-                let waiter = waiters.withLock({ $0.takeFirst(of: kind) })
+                let waiter = waiters.withLock({ waiters in
+                    waiters.takeFirst(of: kind) { hasRoom(for: kind, bytes: $0) }
+                })
             {
                 waiter.grant()
                 wanted.add(-waiter.bytes, kind)

@@ -57,8 +57,11 @@ struct MemoryWaiters: Sendable {
         return waiter
     }
 
-    mutating func takeFirst(of kind: MemoryBudget.Kind) -> Waiter? {
-        while let place = queues[kind]?.places.popMin() {
+    /// Removes and returns the next waiter, if `fits` returns true for its bytes.
+    mutating func takeFirst(of kind: MemoryBudget.Kind, if fits: (Int) -> Bool) -> Waiter? {
+        while let place = queues[kind]?.places.min {
+            if let first = waiters[place.ticket], !fits(first.bytes) { return nil }
+            queues[kind]?.places.removeMin()
             guard let waiter = remove(place.ticket) else { continue }
             queues[kind]?.round = place.round
             return waiter

@@ -7,7 +7,10 @@ package import RuntimeCore
 package struct KeyValueList: Sendable {
     /// The encoded elements, each with its length and the tag of field 2. That is the list's field
     /// number in `RangeResponse`, where most lists are used.
-    private var frames: [UInt8] = []
+    private var frames: Bytes { shared ?? Bytes(appended) }
+    private var appended: [UInt8] = []
+    /// Replaces `appended` in a list that is a slice of a decoded message.
+    private var shared: Bytes?
     /// The elements after those of `frames`.
     private var rest: Rest?
     package private(set) var count = 0
@@ -23,34 +26,48 @@ package struct KeyValueList: Sendable {
 
     package init() {}
 
+    /// Creates a list without a copy. `frames` must be `count` valid elements of field 2, each with
+    /// a tag of one byte.
+    init(sharing frames: Bytes, count: Int) {
+        shared = frames
+        self.count = count
+    }
+
+    private var frameBytes: Int { shared?.count ?? appended.count }
+
     package var isEmpty: Bool { count == 0 }
 
     /// The size of all elements with tag and length.
-    package var encodedBytes: Int { frames.count + (rest?.records.encodedBytes ?? 0) }
+    package var encodedBytes: Int { frameBytes + (rest?.records.encodedBytes ?? 0) }
 
     /// The heap memory that the list retains.
-    package var memoryBytes: Int { frames.count + (rest?.records.memoryBytes ?? 0) }
+    package var memoryBytes: Int { frameBytes + (rest?.records.memoryBytes ?? 0) }
 
     /// Whether some elements are still in the database.
     package var isInPlace: Bool { rest != nil }
 
     /// Reserves room for elements of this total size, including their tags and lengths.
-    package mutating func reserve(bytes: Int) { frames.reserveCapacity(bytes) }
+    package mutating func reserve(bytes: Int) { appended.reserveCapacity(bytes) }
 
     /// Appends an encoded `KeyValue`, which must be valid: readers get an empty element for an
     /// invalid one.
     package mutating func append(record: UnsafeRawBufferPointer) {
-        frames.append(Self.tag)
-        frames.appendVarint(UInt64(record.count))
-        frames.append(contentsOf: record)
+        beginElement()
+        appended.appendVarint(UInt64(record.count))
+        appended.append(contentsOf: record)
         count += 1
     }
 
     package mutating func append(_ keyValue: KeyValue) {
-        frames.append(Self.tag)
-        frames.appendVarint(UInt64(keyValue.encodedSize))
-        keyValue.encode(into: &frames)
+        beginElement()
+        appended.appendVarint(UInt64(keyValue.encodedSize))
+        keyValue.encode(into: &appended)
         count += 1
+    }
+
+    private mutating func beginElement() {
+        if let slice = shared.take() { appended = slice.array }
+        appended.append(Self.tag)
     }
 
     /// Appends records that are not copied. They must be the last ones of the list.
@@ -68,6 +85,7 @@ package struct KeyValueList: Sendable {
 
     /// The bounds of the element at `position`, without tag and length.
     private func recordBounds(at position: Int) -> (start: Int, end: Int) {
+        let frames = frames
         var length = 0
         var shift = 0
         var start = position + 1
@@ -88,15 +106,15 @@ package struct KeyValueList: Sendable {
     }
 
     /// Returns `frames` with the tag of `field`.
-    private func frames(field: Int) -> [UInt8] {
+    private func frames(field: Int) -> Bytes {
         if field == Self.field { return frames }
-        var frames = frames
+        var frames = frames.array
         var position = 0
         while position < frames.count {
             frames[position] = UInt8(field << 3 | 2)
             position = recordBounds(at: position).end
         }
-        return frames
+        return Bytes(frames)
     }
 
     /// Passes all elements to `body`, in parts, with the tag of `field`.
@@ -123,7 +141,8 @@ package struct KeyValueList: Sendable {
         package init(_ list: KeyValueList, field: Int) {
             self.list = list
             self.field = field
-            self.list.frames = list.frames(field: field)
+            self.list.shared = list.frames(field: field)
+            self.list.appended = []
         }
 
         package var isAtEnd: Bool {
@@ -133,7 +152,7 @@ package struct KeyValueList: Sendable {
         /// Appends the next bytes: at most a few more than `limit`.
         package mutating func read(into output: inout [UInt8], limit: Int) {
             let end = output.count + limit
-            let frames = list.frames[framesRead...].prefix(limit)
+            let frames = list.frames.dropFirst(framesRead).prefix(limit)
             output.append(contentsOf: frames)
             framesRead += frames.count
             guard let records = list.rest?.records else { return }
@@ -165,7 +184,7 @@ extension KeyValueList: Hashable {
     package func hash(into hasher: inout Hasher) { hasher.combine(allFrames) }
 
     private var allFrames: [UInt8] {
-        guard rest != nil else { return frames }
+        guard rest != nil else { return frames.array }
         var output: [UInt8] = []
         withFrames(field: Self.field) { output.append(contentsOf: $0) }
         return output
@@ -193,7 +212,7 @@ extension KeyValueList: Sequence, ExpressibleByArrayLiteral {
 
         fileprivate init(_ list: KeyValueList) {
             self.list = list
-            bytes = Bytes(list.frames)
+            bytes = list.frames
         }
 
         package mutating func next() -> KeyValue? {

@@ -130,6 +130,7 @@ package struct MessageReader: FieldVisitor {
     }
 
     package mutating func field(_ number: Int, _ name: StaticString, _ list: inout KeyValueList) {
+        if self.number == number, number == 2, list.isEmpty { list = takeSharedList() }
         // The list is most of its message. Growing it step by step would take thrice its size.
         if self.number == number, list.isEmpty { list.reserve(bytes: reader.bytesLeft + 1) }
         while self.number == number {
@@ -141,6 +142,27 @@ package struct MessageReader: FieldVisitor {
                 fail(error)
             }
         }
+    }
+
+    /// Reads elements of field 2 as a slice of the input, so that a long list is not held twice.
+    /// Stops before an element that is invalid, or whose tag or length is longer than necessary.
+    private mutating func takeSharedList() -> KeyValueList {
+        var frames = Bytes.empty
+        var count = 0
+        while number == 2 {
+            var rest = self
+            let record = rest.takeBytes()
+            guard rest.failure == nil, (try? KeyValue(decoding: record)) != nil else { break }
+            let head = FrameHead(field: 2, count: record.count)
+            let start = record.start - head.count
+            guard start >= 0, count == 0 || start == frames.end,
+                head.withUnsafeBytes({ $0.elementsEqual(record.storage[start..<record.start]) })
+            else { break }
+            frames = Bytes(record.storage)[(count == 0 ? start : frames.start)..<record.end]
+            count += 1
+            self = rest
+        }
+        return count == 0 ? KeyValueList() : KeyValueList(sharing: frames, count: count)
     }
 
     // MARK: oneofs

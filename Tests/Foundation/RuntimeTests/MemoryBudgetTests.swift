@@ -40,7 +40,7 @@ struct MemoryBudgetTests {
     func admission() {
         let heavy = open("heavy", mebibytes: 63)
         let light = open("light")
-        #expect(heavy.admits(60 << 20, .responses))
+        #expect(heavy.admits(30 << 20, .responses) && !heavy.admits(60 << 20, .responses))
         heavy.add(1 << 20, .responses)
         #expect(!heavy.admits(100_000, .responses) && !light.admits(1 << 20, .responses))
         #expect(heavy.admits(1_000, .responses) && light.admits(100_000, .responses))

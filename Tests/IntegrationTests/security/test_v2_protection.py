@@ -7,13 +7,13 @@ import json
 import os
 import pathlib
 import re
-import select
 import socket
 import ssl
 
 import pytest
 
 import harness
+import little_memory
 import rawhttp
 import tls_certs
 import tls_member
@@ -197,7 +197,8 @@ def test_unauthenticated_clients_do_not_wait_without_a_quorum(closing):
 
 
 def test_requests_that_wait_without_a_quorum(closing):
-    """The requests wait for a barrier before any password is compared. The request timeout is 65 seconds."""
+    """The requests wait for a barrier before any password is compared, and count against the memory budget
+    meanwhile. The request timeout is 65 seconds."""
     member = follower_with_users(closing, "--election-timeout", "30000")
 
     def send():
@@ -205,12 +206,12 @@ def test_requests_that_wait_without_a_quorum(closing):
         wire.send(rawhttp.encode("PUT", "/v2/keys/k", basic("root", "wrong") + FORM,
                                  b"value=" + b"x" * (9 * MIB)))
         return wire
-    wires = {wire.socket: wire for wire in [send() for _ in range(8)]}
-    [rejected] = select.select(list(wires), [], [], 30)[0]
-    assert b"too many requests" in wires.pop(rejected).response().body, "seven fit into 64 MiB"
-    for wire in wires.values():
+    wires = [send() for _ in range(3)]
+    assert wires[-1].silent(1)
+    harness.eventually(lambda: little_memory.metric(member) >= 27 * MIB, 30, "the memory of the requests")
+    for wire in wires:
         wire.close()
-    harness.eventually(lambda: send().silent(2), 30, "room after the clients have left")
+    harness.eventually(lambda: little_memory.metric(member) < MIB, 30, "room after the clients have left")
 
 
 def test_an_anonymous_watch_ends_when_users_are_enabled(start):

@@ -5,6 +5,7 @@ import re
 import pytest
 
 import harness
+from v3_proxy import Proxy
 
 # The member only reads its limit, so a file suffices. That needs no right to create control groups.
 SCRIPT = """mount -t tmpfs none /sys/fs/cgroup && mkdir /sys/fs/cgroup/memory &&
@@ -21,7 +22,7 @@ def limited(member, mib):
 
 def metric(member, name="bytes"):
     """Returns the sum of all series of the metric etcd_swift_client_memory_`name`."""
-    page = member.request("GET", "/metrics").body.decode()
+    page = member.request("GET", "/proxy/metrics" if isinstance(member, Proxy) else "/metrics").body.decode()
     values = re.findall(rf"^etcd_swift_client_memory_{name}\b\S* (\S+)", page, re.MULTILINE)
     assert values
     return sum(map(float, values))

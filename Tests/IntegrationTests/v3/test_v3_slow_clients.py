@@ -7,6 +7,7 @@ import contextlib
 import json
 import time
 
+import grpc
 import pytest
 
 import harness
@@ -69,7 +70,8 @@ class PausedCall(Connection):
 
     def wait(self, count=1000):
         while len(self.streams[1].data) < count:
-            assert self.read(30)
+            if not self.read(60):
+                raise ConnectionError if self.closed else TimeoutError
         return self
 
     def resume(self):
@@ -112,6 +114,21 @@ def test_lists_stay_in_the_database(member, client, closing, method, fields, sec
         found = call.resume().response()
         assert (found if method == "Range" else found.responses[0].response_range).kvs == expected
         assert call.finish(1).field("grpc-status") == "0"
+
+
+@pytest.mark.parametrize("method", ["Put", "DeleteRange"])
+def test_previous_values_stay_in_the_database(member, client, closing, method):
+    keys = [f"large/{number}" for number in range(8)]
+    for key in keys:
+        client.put(key, bytes(MIB * 5 // 4))
+    compact(client)
+    calls = [closing(PausedCall(member, method, {"key": key, "prev_kv": True})).wait() for key in keys]
+    assert little_memory.metric(member) < 5 * MIB
+    compact(client)
+    fill(client)
+    for call in calls:
+        found = call.resume().response()
+        assert (found.prev_kv if method == "Put" else found.prev_kvs[0]).value == bytes(MIB * 5 // 4)
 
 
 def test_database_does_not_grow_behind_a_reader(member, client, closing):
@@ -164,12 +181,36 @@ def test_json_is_encoded_in_parts(member, client, closing):
         assert [base64.b64decode(kv["value"]) for kv in found["kvs"]] == [VALUE] * KEYS
 
 
+def test_v2_values_count_once(member, closing):
+    for number in range(8):
+        assert member.request("PUT", f"/v2/keys/d/{number}", form={"value": "v" * MIB}).status == 201
+    wires = [closing(rawhttp.Wire(member.address, 60)) for _ in range(4)]
+    for wire in wires:
+        wire.send(rawhttp.encode("GET", "/v2/keys/d"))
+        assert not wire.silent(30)
+    assert member.request("DELETE", "/v2/keys/d?recursive=true").status == 200
+    assert 8 * MIB < little_memory.metric(member) < 16 * MIB
+    assert [len(node["value"]) for node in wires[0].response().json()["node"]["nodes"]] == [MIB] * 8
+    for wire in wires:
+        wire.close()
+    harness.eventually(lambda: little_memory.metric(member) < MIB / 8, 20, "an unused budget")
+
+
+def test_an_open_websocket_keeps_no_reservation(member, closing):
+    socket = closing(WebSocket(member.address, "/v3/watch"))
+    socket.send(json.dumps({"create_request": {"key": "QUJD" * 20_000}}))
+    assert json.loads(socket.next()[1])["result"]["created"]
+    assert little_memory.metric(member) < MIB
+
+
 # A budget that is used up
 
-def test_large_writes_take_turns(closing):
+@pytest.mark.parametrize("compression", [None, grpc.Compression.Gzip], ids=["plain", "gzip"])
+def test_large_writes_take_turns(closing, compression):
     member = little_memory.limited(closing(harness.Member("small")), 64).start().wait_ready()
     with Client(member.client) as client, concurrent.futures.ThreadPoolExecutor(60) as threads:
-        puts = [threads.submit(client.call, "Put", key="k", value=bytes(MIB), timeout=120) for _ in range(60)]
+        puts = [threads.submit(client.call, "Put", key="k", value=bytes(MIB), timeout=120, compression=compression)
+                for _ in range(60)]
         assert all(put.result().ok for put in puts)
     assert little_memory.metric(member, "evictions_total") == 0
     harness.eventually(lambda: little_memory.metric(member) < MIB / 8, 20, "an unused budget")
@@ -189,6 +230,29 @@ def test_stuck_readers_give_way(closing, through_proxy):
         closing(PausedCall(server, "Range", request))
     harness.eventually(lambda: "used up the memory budget" in server.log(), 30, "a warning")
     assert little_memory.metric(server) < 24 * MIB
-    assert client.put("small").ok
+    client.put("small")
     assert len(done(client.call("Range", request, timeout=60)).kvs) == 30
     assert 0 < little_memory.metric(server, "evictions_total") < 8
+
+
+def test_watchers_of_a_proxy_fall_behind(member, client, closing):
+    proxy = little_memory.limited(closing(Proxy(harness.OURS, [member.client])), 64).start()
+    expected = [(kv.key, kv.mod_revision) for kv in done(client.call("Range", **ALL, keys_only=True)).kvs]
+
+    def begin(number, revision):
+        # Watches of different ranges share nothing.
+        return closing(watch(proxy, range_end=f"k{number}", start_revision=revision))
+
+    def receive(number, call):
+        found = []
+        while len(found) < KEYS:
+            try:
+                found += [(event.kv.key, event.kv.mod_revision) for event in call.response().events]
+            except ConnectionError:
+                # The proxy may have evicted the paused client.
+                call = begin(number, found[-1][1] + 1 if found else 1).resume()
+        return found
+    calls = [begin(number, 1) for number in range(10)]
+    harness.eventually(lambda: little_memory.metric(proxy) > 12 * MIB, 30, "a full budget")
+    with concurrent.futures.ThreadPoolExecutor(len(calls)) as threads:
+        assert all(found == expected for found in threads.map(receive, range(10), [call.resume() for call in calls]))

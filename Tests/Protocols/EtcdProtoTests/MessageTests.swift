@@ -276,6 +276,24 @@ struct KeyValueListTests {
         #expect(try DeleteRangeResponse(decoding: inDelete).prevKVs == list)
     }
 
+    @Test("a decoded list shares its message only as far as that is encoded in the usual way")
+    func sharing() throws {
+        let record = encoded(first).array
+        let length = UInt8(record.count)
+        let usual = [0x12, length] + record
+        // A longer tag, a longer length, and another field in between.
+        let heads: [[UInt8]] = [
+            [0x92, 0, length], [0x12, length | 0x80, 0], [0x18, 1, 0x12, length],
+        ]
+        for odd in heads.map({ $0 + record }) + [usual] {
+            for parts in [[odd, usual, usual], [usual, odd, usual]] {
+                var list = try RangeResponse(decoding: Bytes(Array(parts.joined()))).kvs
+                list.append(second)
+                #expect(list.count == 4 && list == [first, first, first, second])
+            }
+        }
+    }
+
     /// Owns the memory of records.
     private final class Memory: Sendable {
         private let address: UInt

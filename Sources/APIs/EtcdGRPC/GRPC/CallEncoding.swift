@@ -25,6 +25,12 @@ enum CallEncoding: Equatable {
         }
     }
 
+    /// Returns the size that a gzip message states for its content (RFC 1952, ISIZE). It may be
+    /// false.
+    static func statedBytes(of message: Bytes) -> Int {
+        (1...4).reduce(0) { $0 << 8 | ($1 <= message.count ? Int(message[message.count - $1]) : 0) }
+    }
+
     /// Returns the message, decompressed if `flags` says that it is compressed.
     func decoded(_ message: Bytes, flags: UInt8, bytesMax: Int) throws(GRPCStatus) -> Bytes {
         switch (flags, self) {

@@ -51,12 +51,28 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
     func received(_ message: Bytes, flags: UInt8) {
         guard let stream else { return }
         traffic.messageReceived(bytes: message.count)
+        let stated =
+            flags == 0 ? 0 : min(CallEncoding.statedBytes(of: message), stream.messageBytesMax)
+        guard stated > MemoryBudget.smallBytes, requestStream == nil, request == nil else {
+            return take(message, flags: flags, hasMemory: false)
+        }
+        // A large request waits for its memory in compressed form.
+        stream.holdInput()
+        stream.keptBytes = message.count
+        stream.withRequestMemory(stated) {
+            self.take(message, flags: flags, hasMemory: true)
+            stream.resumeInput()
+        }
+    }
+
+    private func take(_ message: Bytes, flags: UInt8, hasMemory: Bool) {
+        guard let stream else { return }
         var message = message
         if flags != 0 {
             // Flow control cannot limit compressed messages: the bytes of one window may inflate to
             // a thousand times their size.
             let memory = metadata.connection.memory
-            if memory.executesTooMuch || memory.budget.isOverdrawn {
+            if memory.executesTooMuch && !hasMemory || memory.budget.isOverdrawn {
                 return interrupt(GRPCStatus(.unavailable, "etcdserver: too many requests"))
             }
             do throws(GRPCStatus) {

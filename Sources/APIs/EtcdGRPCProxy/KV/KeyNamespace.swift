@@ -63,7 +63,11 @@ package struct KeyNamespace: Sendable {
     }
 
     func fromCluster(_ list: KeyValueList) -> KeyValueList {
-        prefix.isEmpty ? list : KeyValueList(list.lazy.map(fromCluster))
+        if prefix.isEmpty { return list }
+        var result = KeyValueList()
+        result.reserve(bytes: list.encodedBytes)
+        for record in list { result.append(fromCluster(record)) }
+        return result
     }
 
     func fromCluster(_ response: ResponseOp.Response) -> ResponseOp.Response {

@@ -212,7 +212,12 @@ final class ClientWatchStream: RequestStreamHandler {
         // The budget counts these events already.
         let budget = call.memory.budget
         if budget.usedBytes - events.memoryBytes < budget.limit { return true }
-        if pending.isEmpty, call.memory.admits(events.memoryBytes, .events) { return true }
+        // A huge response has waited for its memory before it arrived.
+        if pending.isEmpty,
+            budget.isHuge(events.byteCount) || call.memory.admits(events.memoryBytes, .events)
+        {
+            return true
+        }
         pause()
         drain()
         return false

@@ -13,7 +13,7 @@ struct SharedEvents: Sendable {
     private let budget: MemoryBudget?
 
     /// `events` must not be empty, and must be in the order of their revisions.
-    init(_ events: [Event], header: ResponseHeader, budget: MemoryBudget? = nil) {
+    init(_ events: some Collection<Event>, header: ResponseHeader, budget: MemoryBudget? = nil) {
         self.header = header
         self.budget = budget
         self.events = events.map { ($0.kv?.modRevision ?? 0, $0.type) }
@@ -29,6 +29,12 @@ struct SharedEvents: Sendable {
         } else {
             plain = complete
         }
+    }
+
+    /// Returns about how much memory a response takes while its events are being encoded: it is
+    /// held as received and as encoded, and each event also in decoded form.
+    static func peakBytes(of response: WatchResponse) -> Int {
+        2 * response.measure() + 450 * response.events.count
     }
 
     private static func record(_ keyValue: KeyValue) -> StoredBytes {

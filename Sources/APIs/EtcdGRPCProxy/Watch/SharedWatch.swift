@@ -83,8 +83,16 @@ final class SharedWatch: WatchReceiver {
         if response.canceled { return finish(.canceled(response)) }
         if response.created { return created(header) }
         if !response.events.isEmpty {
+            if let budget = hub.budget,
+                SharedEvents.peakBytes(of: response) > 2 * budget.allocationMax
+            {
+                let text =
+                    "a revision with \(response.events.count) events exceeds the proxy's memory"
+                return finish(.failed(GRPCStatus(.resourceExhausted, text)))
+            }
             let events = SharedEvents(
-                response.events.map(hub.namespace.fromCluster), header: header, budget: hub.budget)
+                response.events.lazy.map(hub.namespace.fromCluster), header: header,
+                budget: hub.budget)
             next = events.next
             hub.noteDelivery(response.events.count, to: subscriptions.count)
             subscriptions.deliver(.events(events))

@@ -27,9 +27,11 @@ package final class GRPCClientCall {
     private var isPaused = false
     /// Received bytes not yet returned to the flow-control window.
     private var unconsumedBytes = 0
-    /// Where long responses are counted. A forwarded one counts as `responses` until the next one
-    /// begins. Any other counts as `requests` while it arrives.
-    var account: (memory: ClientMemory, kind: MemoryBudget.Kind)?
+    /// The account of long messages; `nil` if they never wait.
+    var memory: ClientMemory?
+    /// Whether the messages go to one client, and count until the next one begins. Other long
+    /// messages are watch events, which count here only while they arrive.
+    var isForwarded = false
     private var reservation: MemoryReservation?
     /// Whether `reservation` is for the message that is arriving.
     private var hasReserved = false
@@ -141,7 +143,7 @@ package final class GRPCClientCall {
                 rest = UnsafeRawBufferPointer(rebasing: rest[used...])
                 if flags != 0 {
                     abort(GRPCStatus(.internal, "grpc: received a compressed message"))
-                } else if reservation?.kind == .requests || reservation?.isWaiting == true {
+                } else if !isForwarded || reservation?.isWaiting == true {
                     reservation.take().handOver { receiver?.received(message) }
                 } else {
                     receiver?.received(message)
@@ -162,9 +164,13 @@ package final class GRPCClientCall {
     /// Reserves memory for a message that is longer than the narrow window. Flow control holds back
     /// the rest of the message while that has to wait.
     private func reserveMemory() {
-        guard let (memory, kind) = account, let connection, !hasReserved,
+        guard let memory, let connection, !hasReserved,
             framing.expectedBytes > HTTP2Library.narrowWindow
         else { return }
+        // Ordinary events must not wait for slow watchers, because all watches share a call. A huge
+        // revision waits until the previous one has been sent.
+        let isHuge = memory.budget.isHuge(framing.expectedBytes)
+        let kind: MemoryBudget.Kind = isForwarded ? .responses : isHuge ? .events : .requests
         hasReserved = true
         reservation = nil
         reservation = MemoryReservation(
@@ -176,7 +182,7 @@ package final class GRPCClientCall {
     private func proceed() {
         guard !isPaused, reservation?.isWaiting != true else { return }
         if hasReserved { framing.reserveWholeMessage() }
-        if let budget = account?.memory.budget, wideWindow == nil, isOpen,
+        if let budget = memory?.budget, wideWindow == nil, isOpen,
             receivedBytes > MemoryBudget.smallBytes
         {
             wideWindow = MemoryBudget.WideWindow(Int(HTTP2Library.window), in: budget)

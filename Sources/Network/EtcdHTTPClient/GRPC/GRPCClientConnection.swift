@@ -116,11 +116,8 @@ package final class GRPCClientConnection: ChannelInboundHandler {
             loop.assumeIsolated().execute { call.closed(reset: 0, connectionStatus: status) }
             return call
         }
-        if let client {
-            call.account = (client, .responses)
-        } else if let budget = settings.budget {
-            call.account = (ClientMemory(client: "", budget: budget), .requests)
-        }
+        call.memory = client ?? settings.budget.map { ClientMemory(client: "", budget: $0) }
+        call.isForwarded = client != nil
         calls[id] = call
         if let timeout {
             call.timer = loop.assumeIsolated().scheduleTask(in: timeout) { [weak call] in

@@ -315,6 +315,7 @@ package final class GRPCServerStream: HTTP2Stream {
         guard requestHasEnded, !isHeld, !hasReportedEnd, !isMalformed, !isFinished else { return }
         hasReportedEnd = true
         if framing.isBetweenMessages {
+            if keptBytes != collectedBytes { setHeldBytes(keptBytes, of: keptBytes) }
             executingBytes = exchange(&keptBytes, with: 0)
             memory.client.addExecuting(executingBytes)
             serveRequest()

@@ -144,6 +144,20 @@ package class HTTP2Stream {
         countRequest()
     }
 
+    /// Replaces the reservation of a request that grows after it has arrived, and calls `body` when
+    /// there is room for `bytes`, unless the call has ended by then.
+    package final func withRequestMemory(_ bytes: Int, _ body: @escaping () -> Void) {
+        releaseReservation()
+        upload = MemoryReservation(bytes, .requests, for: memory.client, on: eventLoop) {
+            [weak self] in
+            self?.admitUpload()
+            body()
+        }
+        // Filling that memory takes time, too.
+        session?.work += bytes / HTTP2Limits.sliceBytes
+        if hasReservation { body() }
+    }
+
     /// Notes that the collected request is complete, and is passed to its handler.
     final func serveRequest() {
         servedBytes = exchange(&collectedBytes, with: 0)
