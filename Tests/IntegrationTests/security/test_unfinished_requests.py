@@ -71,6 +71,9 @@ def test_stalled_requests_are_dropped(small_member, closing, kind):
     with concurrent.futures.ThreadPoolExecutor(len(wires)) as threads:
         for wire in wires:
             threads.submit(wire.send, beginning + b"x" * int(size * MIB))
+    # The bodies may still be in the sockets.
+    harness.eventually(lambda: little_memory.metric(member) >= BUDGET_MIB * MIB
+                       or little_memory.metric(member, "evictions_total"), 30, "a full budget")
     slow.send(b"x" * 100_000)
     assert slow.response().status == 201
     slow.send(post("/v2/keys/slow", 6 + MIB) + b"value=" + b"x" * MIB)
