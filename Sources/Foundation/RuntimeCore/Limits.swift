@@ -48,7 +48,7 @@ package enum Limits {
     package static let snapshotRestoreMilliseconds: UInt64 = 60_000
     /// The most bytes of applied entries that stay in memory for followers that do not respond. A
     /// follower that is further behind receives a snapshot. For followers that respond, up to
-    /// `snapshotCatchUpEntries` entries are kept.
+    /// `snapshotCatchUpEntries` entries are kept, within a quarter of the memory.
     package static let catchUpBytesMax = 64 << 20
     /// The most bytes of applied entries that stay in memory in a cluster of one member. It is
     /// enough that a second member, added early, needs no snapshot.
@@ -82,7 +82,7 @@ package enum Limits {
     /// one response, because a small transaction can request any amount. A much larger size would
     /// not fit into the length fields of the wire format and of the libraries.
     package static let maxResponseBytes = 2_147_483_647
-    /// Responses above this size are encoded on a background thread. A range request copies only
+    /// Responses above this size are encoded while they are sent. A range request copies only
     /// about this many bytes of records; the remaining records stay in the database until they are
     /// encoded. For shorter responses, the thread switches would cost more than the copy.
     package static let shortResponseBytesMax = 512 << 10
