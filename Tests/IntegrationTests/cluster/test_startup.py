@@ -2,6 +2,8 @@
 afterwards. test_waiting.py has the waits that last for minutes."""
 
 import contextlib
+import fcntl
+import os
 import pathlib
 import select
 import shutil
@@ -89,13 +91,37 @@ def test_waiting_etcd_stays_out_of_the_wal(closing, start, reference):
     assert_recovered([ours], keys)
 
 
-def test_recover_beside_a_member_without_open_files(closing):
+@pytest.mark.parametrize("mode", [0o700, 0o755], ids=oct)
+def test_recover_beside_a_member_without_open_files(closing, mode):
     """The lock of the data directory also keeps a waiting member from starting in the middle of the command."""
     member = closing(harness.Cluster(flags=["--initial-cluster-state=auto"])).members[0]
+    os.mkdir(member.data_dir)
+    os.chmod(member.data_dir, mode)
     wait_for_log(member.start(), '"situation":"no-majority"')
     for source in ("log", "database", "peers"):
         result = harness.run([harness.OURS, "recover", "--from", source, "--data-dir", member.data_dir])
         assert result.returncode == 1 and "in use by another process" in result.stderr
+
+
+def test_locks_of_another_user(start):
+    """The test locks all that any user can open in a data directory of mode 0755."""
+    member = start()
+    keys = fill(member, 3)
+    root = pathlib.Path(member.data_dir)
+    root.chmod(0o755)
+    # The second round includes the files that the member creates only in such a directory.
+    for _ in range(2):
+        member.kill()
+        with contextlib.ExitStack() as stack:
+            for path in (path for path in (root, *root.iterdir()) if path.stat().st_mode & 0o004):
+                descriptor = os.open(path, os.O_RDONLY)
+                stack.callback(os.close, descriptor)
+                fcntl.lockf(descriptor, fcntl.LOCK_SH)
+                fcntl.flock(descriptor, fcntl.LOCK_EX)
+            member.start()
+            harness.eventually(lambda: '"locked"' in member.log() or member.request("GET", "/version"), 30, "a startup")
+            assert '"locked"' not in member.log() and "invalid file" not in member.log()
+    assert_recovered([member], keys)
 
 
 def test_flock_of_a_script(start):

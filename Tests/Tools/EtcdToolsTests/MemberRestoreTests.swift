@@ -136,9 +136,12 @@ import Testing
         #expect(try entries()[0] == ["member"])
     }
 
-    @Test("A member without open files stops a restore, and the flock of a script does not")
-    func lockedDirectory() async throws {
+    @Test(
+        "A member without open files stops a restore, and the flock of a script does not",
+        arguments: [0o700, 0o755] as [UInt32])
+    func lockedDirectory(mode: UInt32) async throws {
         #expect(try await restore(keys: 1) == 0)
+        #expect(chmod(directory.root, mode) == 0)
         let script = try place.files.open(directory.root, .read, permissions: 0o600)
         defer { script.close() }
         try script.lock(.flock)
@@ -146,8 +149,8 @@ import Testing
             let member = try DirectoryLock(directory.root)
             defer { withExtendedLifetime(member) {} }
             #expect(try await restore(keys: 2, "--move-aside") == 1)
-            #expect(try entries()[0] == ["member"])
         }
+        #expect(try entries()[0] == ["member"])
         #expect(try await restore(keys: 3, "--move-aside") == 0)
     }
 }

@@ -37,7 +37,8 @@ package enum DirectoryAccess {
                     reason: "a restore has not finished; wait for it, or see "
                         + "troubleshooting.md#a-restore-has-not-finished")
             }
-            for name in names where !["member", "proxy", "fixtures", "lost+found"].contains(name) {
+            let known = ["member", "proxy", "fixtures", "lost+found", DirectoryLock.fileName]
+            for name in names where !known.contains(name) {
                 if name.hasPrefix(DataDirectory.beforeRestorePrefix) { continue }
                 logger.warning(
                     "found invalid file under data directory",

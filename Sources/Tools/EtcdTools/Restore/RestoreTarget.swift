@@ -42,9 +42,8 @@ final class RestoreTarget {
     /// Checks that the restore may use the directories, and creates the data directory.
     func prepare() throws {
         if policy == .needsEmptyDirectory {
-            if (try? files.info(directory.root)) != nil,
-                (try? files.list(directory.root))?.isEmpty != true
-            {
+            let names = try? files.list(directory.root).filter { $0 != DirectoryLock.fileName }
+            if (try? files.info(directory.root)) != nil, names?.isEmpty != true {
                 throw ToolError("data-dir \"\(directory.root)\" not empty or could not be read")
             }
             if try files.info(directory.wal) != nil {
