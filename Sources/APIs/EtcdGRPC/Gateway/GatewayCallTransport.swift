@@ -8,12 +8,15 @@ import NIOCore
 import Protobuf
 import RuntimeCore
 
+import struct NIOHTTP1.HTTPHeaders
+
 /// The transport of one gateway call. Lives until the call has ended; confined to its event loop.
 final class GatewayCallTransport: CallTransport {
     /// Writes the HTTP response; `nil` once the call has ended.
     private var responder: (any HTTPResponder)?
     private let isStreaming: Bool
     let responses: GatewayResponse
+    private let successHeaders: HTTPHeaders
     private let memory: ClientMemory
     /// Encodes long responses; `nil` to encode them on the event loop.
     private let background: (any BackgroundPool)?
@@ -35,9 +38,12 @@ final class GatewayCallTransport: CallTransport {
 
     init(
         responder: any HTTPResponder, isStreaming: Bool, responses: GatewayResponse,
-        memory: ClientMemory, background: (any BackgroundPool)?
+        metadata: CallMetadata, background: (any BackgroundPool)?
     ) {
-        self.memory = memory
+        memory = metadata.connection.memory
+        successHeaders =
+            metadata.excerptBytes == nil
+            ? GatewayResponse.successHeaders : GatewayResponse.excerptHeaders
         self.responder = responder
         self.background = background
         self.isStreaming = isStreaming
@@ -112,9 +118,9 @@ final class GatewayCallTransport: CallTransport {
         guard !hasStarted else { return }
         hasStarted = true
         if isStreaming {
-            responder?.start(status: 200, headers: GatewayResponse.successHeaders)
+            responder?.start(status: 200, headers: successHeaders)
         } else {
-            responder?.startFinite(status: 200, headers: GatewayResponse.successHeaders)
+            responder?.startFinite(status: 200, headers: successHeaders)
         }
     }
 
@@ -154,7 +160,7 @@ final class GatewayCallTransport: CallTransport {
             responder.finish()
         } else {
             responder.respond(
-                status: 200, headers: GatewayResponse.successHeaders,
+                status: 200, headers: successHeaders,
                 body: response ?? ByteBuffer(string: "{}"))
         }
     }

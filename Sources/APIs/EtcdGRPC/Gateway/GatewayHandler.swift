@@ -79,7 +79,7 @@ package final class GatewayHandler: HTTPHandler {
         let kind = endpoint.method.kind
         let call = GatewayCallTransport(
             responder: responder, isStreaming: kind != .unary, responses: responses,
-            memory: metadata.connection.memory, background: endpoint.interceptor.background)
+            metadata: metadata, background: endpoint.interceptor.background)
         let requests = GatewayRequests(
             call: call, eventLoop: responder.eventLoop, messageBytesMax: bodyBytesMax)
         call.requests = requests
@@ -177,7 +177,7 @@ package final class GatewayHandler: HTTPHandler {
             if metadata.timeoutMilliseconds == 0 { throw .deadlineExceeded }
             let call = GatewayCallTransport(
                 responder: responder, isStreaming: endpoint.method.kind != .unary,
-                responses: responses, memory: metadata.connection.memory,
+                responses: responses, metadata: metadata,
                 background: endpoint.interceptor.background)
             let dispatcher = dispatchers.dispatcher(of: responder.eventLoop)
             callLimit.admit(call, on: responder.eventLoop) {

@@ -20,6 +20,8 @@ struct GatewayResponse: Sendable {
     static let rpcType = ("Grpc-Metadata-Content-Type", "application/grpc")
 
     static let successHeaders = HTTPHeaders([jsonType, rpcType])
+    /// For values that were cut for the console, which a cache must not give to other clients.
+    static let excerptHeaders = HTTPHeaders([jsonType, rpcType, ("Cache-Control", "no-store")])
     static let otherHeaders = HTTPHeaders([jsonType])
 
     /// Responds with an error. For requests whose response has not started.

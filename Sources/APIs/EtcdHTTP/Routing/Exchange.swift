@@ -13,7 +13,7 @@ import struct NIOHTTP1.HTTPHeaders
 struct ClientResponder {
     let responder: any HTTPResponder
     /// Header fields of every response (CORS).
-    let fields: [(String, String)]
+    var fields: [(String, String)]
 
     /// The audit record of the request; `nil` without an audit log.
     var audit: PendingRecord? { (responder as? ResponseInterceptor)?.audit }

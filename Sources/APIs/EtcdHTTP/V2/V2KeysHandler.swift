@@ -111,10 +111,14 @@ final class V2KeysHandler: Sendable {
     /// Responds with a read from the local store. If there is no memory for the response, it reads
     /// again when there is.
     private func respondLocally(_ exchange: Exchange, _ read: V2Request, hasWaited: Bool = false) {
-        let client = exchange.client
+        var client = exchange.client
         switch handler.v2.get(read.path, recursive: read.recursive, sorted: read.sorted) {
         case .success(var event):
-            if let length = exchange.head.excerptBytes { event.node.cutValues(to: length) }
+            if let length = exchange.head.excerptBytes {
+                event.node.cutValues(to: length)
+                // A cache would give the cut values to clients that read the same URL.
+                client.fields.append(("Cache-Control", "no-store"))
+            }
             if !hasWaited, let bytes = missingBytes(for: event, exchange.memory) {
                 return exchange.withMemory(bytes, .responses) { reservation in
                     self.respondLocally(exchange, read, hasWaited: true)
