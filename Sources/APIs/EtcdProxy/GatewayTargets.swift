@@ -28,16 +28,23 @@ struct GatewayTargets: Sendable {
 
     private(set) var all: [GatewayTarget]
     private var inactive: Set<Int> = []
+    /// The targets whose retry is scheduled or running. They may have become active since.
+    private var retried: Set<Int> = []
     /// The position of the round robin among the targets of weight 0.
     private var unweightedPicks = 0
 
     init(_ targets: [GatewayTarget]) { all = targets }
 
-    /// Returns the index of the next target, or `nil` while none works.
-    mutating func pick(using random: inout some RandomNumberGenerator) -> Int? {
-        let working = all.indices.filter { !inactive.contains($0) }
-        guard let best = working.map({ all[$0].priority }).min() else { return nil }
-        let choice = working.filter { all[$0].priority == best }
+    /// Returns the index of the next target, or `nil` if a connection has tried them all.
+    /// Inactive targets come last. They may work again, as after a rolling restart.
+    mutating func pick(except tried: Set<Int>, using random: inout some RandomNumberGenerator)
+        -> Int?
+    {
+        let untried = all.indices.filter { !tried.contains($0) }
+        let active = untried.filter { !inactive.contains($0) }
+        let candidates = active.isEmpty ? untried : active
+        guard let best = candidates.map({ all[$0].priority }).min() else { return nil }
+        let choice = candidates.filter { all[$0].priority == best }
         let weighted = choice.filter { all[$0].weight > 0 }
         let unweighted = choice.filter { all[$0].weight == 0 }
         let takesUnweighted =
@@ -60,5 +67,14 @@ struct GatewayTargets: Sendable {
     /// Marks a target as failed. Returns false if it was already marked.
     mutating func deactivate(_ index: Int) -> Bool { inactive.insert(index).inserted }
 
-    mutating func activate(_ index: Int) { inactive.remove(index) }
+    /// Marks a target as working. Returns false if it was already active.
+    mutating func activate(_ index: Int) -> Bool { inactive.remove(index) != nil }
+
+    /// Returns whether the caller must schedule a retry, and call `endRetry` after it. That is the
+    /// case if the target is inactive and has no retry yet.
+    mutating func beginRetry(_ index: Int) -> Bool {
+        inactive.contains(index) && retried.insert(index).inserted
+    }
+
+    mutating func endRetry(_ index: Int) { retried.remove(index) }
 }

@@ -4,7 +4,7 @@ package import Logging
 package import NIOCore
 import RuntimeCore
 
-/// The endpoints of a proxy, in random order. Failed ones are not used for some time. Safe to use
+/// The endpoints of a proxy, in random order. Failed ones are tried last for some time. Safe to use
 /// from any thread.
 package final class ProxyDirector: Sendable {
     package struct Endpoint: Sendable, Hashable {
@@ -27,7 +27,7 @@ package final class ProxyDirector: Sendable {
     private let logger: Logger
 
     /// - Parameters:
-    ///   - failureWait: how long a failed endpoint is not used.
+    ///   - failureWait: how long a failed endpoint is tried last.
     ///   - timers: the event loop that schedules the end of that time.
     package init(failureWait: TimeAmount, timers: any EventLoop, logger: Logger) {
         self.failureWait = failureWait
@@ -35,10 +35,20 @@ package final class ProxyDirector: Sendable {
         self.logger = logger
     }
 
-    /// The endpoints that have not failed recently, in the order in which they are to be tried.
+    /// The endpoints that have not failed recently.
     package var available: [Endpoint] {
         state.withLock { state in
             state.endpoints.filter { !state.unavailable.contains($0.id) }
+        }
+    }
+
+    /// All endpoints, in the order in which they are to be tried. The failed ones come last. They
+    /// may work again, as after a rolling restart.
+    var candidates: [Endpoint] {
+        state.withLock { state in
+            let failed = state.unavailable
+            return state.endpoints.filter { !failed.contains($0.id) }
+                + state.endpoints.filter { failed.contains($0.id) }
         }
     }
 
@@ -54,7 +64,7 @@ package final class ProxyDirector: Sendable {
         }
     }
 
-    /// Marks an endpoint as failed, so that it is not used for `failureWait`.
+    /// Marks an endpoint as failed, so that it is tried last for `failureWait`.
     package func failed(_ endpoint: Endpoint) {
         let isNew = state.withLock { state in
             state.endpoints.contains(endpoint) && state.unavailable.insert(endpoint.id).inserted

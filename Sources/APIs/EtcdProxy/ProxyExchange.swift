@@ -46,7 +46,7 @@ final class ProxyExchange: HTTPClientStreamDelegate {
         self.body = head.method == "TRACE" ? ByteBuffer() : body
         self.responder = responder
         fields = ProxyFields.forMember(head)
-        endpoints = proxy.director.available
+        endpoints = proxy.director.candidates
     }
 
     func start() {

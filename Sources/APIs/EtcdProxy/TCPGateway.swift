@@ -49,11 +49,11 @@ package final class TCPGateway: Sendable {
         inner.onActive = { [unowned inner] in self.connect(inner, channel) }
     }
 
-    /// Tries one target after the other. Closes the client's connection if none is left.
-    private func connect(_ pipe: GlueHandler, _ channel: any Channel) {
+    /// Tries each target at most once. Closes the client's connection if none is left.
+    private func connect(_ pipe: GlueHandler, _ channel: any Channel, tried: Set<Int> = []) {
         let picked = targets.withLock { targets in
             var random = SystemRandomNumberGenerator()
-            return targets.pick(using: &random).map { ($0, targets.all[$0]) }
+            return targets.pick(except: tried, using: &random).map { ($0, targets.all[$0]) }
         }
         guard let (index, target) = picked else { return channel.close(promise: nil) }
         let loop = channel.eventLoop
@@ -62,12 +62,13 @@ package final class TCPGateway: Sendable {
         }.assumeIsolated().whenComplete { result in
             switch result {
             case .success(let outgoing):
+                self.activate(index, target)
                 // The new channel becomes active only after this callback, and ignores earlier
                 // requests to read.
                 loop.assumeIsolated().execute { pipe.join(outgoing) }
             case .failure(let error):
                 self.deactivate(index, target, on: loop, because: error)
-                if channel.isActive { self.connect(pipe, channel) }
+                if channel.isActive { self.connect(pipe, channel, tried: tried.union([index])) }
             }
         }
     }
@@ -92,23 +93,34 @@ package final class TCPGateway: Sendable {
     private func deactivate(
         _ index: Int, _ target: GatewayTarget, on loop: any EventLoop, because error: any Error
     ) {
-        guard targets.withLock({ $0.deactivate(index) }) else { return }
-        logger.warning("deactivated endpoint", metadata: metadata(target, error))
+        if targets.withLock({ $0.deactivate(index) }) {
+            logger.warning("deactivated endpoint", metadata: metadata(target, error))
+        }
+        scheduleRetry(index, target, on: loop)
+    }
+
+    private func activate(_ index: Int, _ target: GatewayTarget) {
+        guard targets.withLock({ $0.activate(index) }) else { return }
+        logger.info("activated", metadata: ["address": "\(target.address)"])
+    }
+
+    private func scheduleRetry(_ index: Int, _ target: GatewayTarget, on loop: any EventLoop) {
+        guard targets.withLock({ $0.beginRetry(index) }) else { return }
         loop.scheduleTask(in: retryDelay) { self.retry(index, target, on: loop) }
     }
 
     private func retry(_ index: Int, _ target: GatewayTarget, on loop: any EventLoop) {
         TCPGateway.dial(target, on: loop) { _ in }.whenComplete { result in
+            self.targets.withLock { $0.endRetry(index) }
             switch result {
             case .success(let channel):
                 channel.close(promise: nil)
-                self.targets.withLock { $0.activate(index) }
-                self.logger.info("activated", metadata: ["address": "\(target.address)"])
+                self.activate(index, target)
             case .failure(let error):
                 self.logger.warning(
                     "failed to activate endpoint (stay inactive for another interval)",
                     metadata: self.metadata(target, error))
-                loop.scheduleTask(in: self.retryDelay) { self.retry(index, target, on: loop) }
+                self.deactivate(index, target, on: loop, because: error)
             }
         }
     }

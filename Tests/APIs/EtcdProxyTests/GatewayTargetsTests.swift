@@ -25,11 +25,13 @@ struct GatewayTargetsTests {
         GatewayTarget(host: host, port: 1, priority: priority, weight: weight)
     }
 
-    private func picks(_ targets: inout GatewayTargets, _ count: Int) -> [String: Int] {
+    private func picks(_ targets: inout GatewayTargets, _ count: Int, tried: Set<Int> = [])
+        -> [String: Int]
+    {
         var random = Steps(state: 7)
         var seen: [String: Int] = [:]
         for _ in 0..<count {
-            let index = targets.pick(using: &random)
+            let index = targets.pick(except: tried, using: &random)
             seen[index.map { targets.all[$0].host } ?? "none", default: 0] += 1
         }
         return seen
@@ -50,10 +52,32 @@ struct GatewayTargetsTests {
         changes.append(targets.deactivate(2))
         #expect(picks(&targets, 4) == ["later": 4])
         changes.append(targets.deactivate(0))
-        #expect(picks(&targets, 4) == ["none": 4])
-        #expect(changes == [true, false, true, true])
-        targets.activate(2)
+        #expect(picks(&targets, 4) == ["a": 2, "b": 2])
+        changes += [targets.activate(2), targets.activate(2)]
+        #expect(changes == [true, false, true, true, true, false])
         #expect(picks(&targets, 4) == ["b": 4])
+    }
+
+    @Test("a connection tries inactive targets last, and no target twice")
+    func inactiveTargets() {
+        var targets = GatewayTargets([target("a"), target("b")])
+        _ = targets.deactivate(0)
+        #expect(picks(&targets, 2) == ["b": 2])
+        #expect(picks(&targets, 2, tried: [1]) == ["a": 2])
+        #expect(picks(&targets, 2, tried: [0, 1]) == ["none": 2])
+    }
+
+    @Test("a target that fails again and again has one retry at a time")
+    func retries() {
+        var targets = GatewayTargets([target("a")])
+        var begun: [Bool] = []
+        for round in 0..<3 {
+            if round == 2 { targets.endRetry(0) }
+            _ = targets.deactivate(0)
+            begun.append(targets.beginRetry(0))
+            _ = targets.activate(0)
+        }
+        #expect(begun == [true, false, true])
     }
 
     @Test("connections are distributed by weight, and weight 0 receives nearly none")

@@ -112,7 +112,7 @@ struct ProxyHandlerTests {
         try await harness.close()
     }
 
-    @Test("no endpoints result in 503, and only failing ones in 502 and then 503")
+    @Test("no endpoints result in 503, and only failing ones in 502")
     func noEndpoints() async throws {
         let empty = try await ProxyHarness([])
         let reply = try await empty.exchange("GET", "/v2/keys/a")
@@ -129,7 +129,7 @@ struct ProxyHandlerTests {
         #expect(
             String(buffer: failed.body)
                 == #"{"message":"httpproxy: unable to get response from 2 endpoint(s)"}"#)
-        #expect(try await dead.exchange("GET", "/v2/keys/a").status == 503)
+        #expect(try await dead.exchange("GET", "/v2/keys/a").status == 502)
         try await dead.close()
     }
 

@@ -13,7 +13,7 @@ import Testing
 
 @Suite("Proxy endpoints", .oneAtATime)
 struct ProxyDirectorTests {
-    @Test("a failed endpoint is skipped for a while, and a new list resets failures")
+    @Test("a failed endpoint comes last for a while, and a new list resets failures")
     func failures() async throws {
         let loop = NIOAsyncTestingEventLoop()
         let director = ProxyDirector(failureWait: .seconds(5), timers: loop, logger: .silent)
@@ -24,6 +24,7 @@ struct ProxyDirectorTests {
         director.failed(first)
         director.failed(first)
         #expect(!director.available.contains(first) && director.available.count == 1)
+        #expect(director.candidates == director.available + [first])
         await loop.advanceTime(by: .milliseconds(4_999))
         #expect(director.available.count == 1)
         await loop.advanceTime(by: .milliseconds(1))

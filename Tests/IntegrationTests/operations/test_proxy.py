@@ -161,12 +161,8 @@ def test_same_responses_as_from_etcds_proxy(start, closing, reference):
     for name in CORS_HEADERS:
         assert len([key for key, _ in answer.headers if key == name]) == 1, answer
     member.kill()
-    for _ in range(2):
-        pairs = [proxy.request("PUT", "/v2/keys/a", form={"value": "1"})
-                 for proxy in (theirs, ours)]
-        assert plain(pairs[0]) == plain(pairs[1])
-    assert pairs[1].status == 503
-    assert pairs[1].json() == {"message": "httpproxy: zero endpoints currently available"}
+    pairs = [proxy.put("/a", "1") for proxy in (theirs, ours)]
+    assert plain(pairs[0]) == plain(pairs[1]) and pairs[1].status == 502
     for prefix in ("etcd_proxy_requests", "etcd_proxy_dropped"):
         kinds = [{name: value for name, value in counters(proxy, prefix).items()
                   if "PUT" in name} for proxy in (theirs, ours)]
@@ -342,6 +338,35 @@ def test_member_with_an_untrusted_certificate(closing, reference, tmp_path):
     assert "certificate" in proxy.log()
 
 
+@pytest.mark.skipif(harness.TESTING_REFERENCE, reason="needs etcd-swift")
+@pytest.mark.parametrize("api", ["v2", "v3"])
+def test_excerpts_are_not_cacheable(api, start, closing):
+    """A cache must not give the values that were cut for the console to other clients."""
+    member = start()
+    proxy = closing(Proxy(OURS, f"{member.name}={member.peer}")).start().wait_endpoints()
+    member.put("/k", "AAAAZZZZ")
+    member.gateway("kv/put", key="aw==", value="AAAAZZZZ")
+
+    def read(server, *headers):
+        response = server.request("GET", "/v2/keys/k", headers=headers) if api == "v2" else server.request(
+            "POST", "/v3/kv/txn", headers=headers, json_body={"success": [{"request_range": {"key": "aw=="}}]})
+        return response.status, b"ZZZZ" in response.body, response.header("Cache-Control")
+    for server in (member, proxy):
+        assert read(server) == (200, True, None)
+        assert read(server, ("X-Etcd-Console-Excerpt", "3")) == (200, False, "no-store")
+
+
+@pytest.mark.skipif(harness.TESTING_REFERENCE, reason="needs etcd-swift")
+def test_proxy_tries_failed_endpoints(start, closing):
+    member = start()
+    flags = ["--proxy-failure-wait=3600000", "--proxy-refresh-interval=3600000"]
+    proxy = closing(Proxy(OURS, f"{member.name}={member.peer}", flags=flags)).start().wait_endpoints()
+    member.kill()
+    assert proxy.put("/a", "1").status == 502
+    member.start().wait_ready()
+    assert proxy.put("/a", "1").status == 201
+
+
 def test_grpc_is_refused(start, closing):
     """A v3 client gets an error that says what is wrong, and does not hang."""
     if is_go(OURS):
@@ -434,6 +459,18 @@ def test_gateway_endpoint_dies(program, closing, reference, tmp_path):
         cluster.members[0].start().wait_ready()
         eventually(lambda: ask() == cluster.members[0].name, 20, "the member that came back")
         assert "activated" in gateway.log()
+
+
+@pytest.mark.skipif(harness.TESTING_REFERENCE, reason="needs etcd-swift")
+def test_gateway_after_a_rolling_restart(start, tmp_path):
+    members = [start(name=name) for name in "ab"]
+    with Gateway(OURS, [member.client for member in members], ["--retry-delay=1h"], tmp_path) as gateway:
+        for stopped, other in (members, reversed(members)):
+            stopped.kill()
+            for _ in members:
+                assert rawhttp.request(gateway.address, "GET", "/v2/stats/self").json()["name"] == other.name
+            stopped.start().wait_ready()
+        eventually(lambda: re.search(r"\bactivated", gateway.log()), 20, "the first member is active again")
 
 
 def test_gateway_half_close(tmp_path):
