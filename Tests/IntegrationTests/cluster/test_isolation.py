@@ -1,0 +1,123 @@
+"""Floods of the ports that need no credentials, and a stalled leader, do not disturb the members of a cluster."""
+
+import contextlib
+import pathlib
+import socket
+import threading
+import time
+
+import pytest
+
+import harness
+import rawhttp
+from corruption import fill
+from recovery import assert_recovered
+from v3_client import Client
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="needs etcd-swift")
+
+
+class Scrapes:
+    """One connection that pipelines requests for compressed metrics, and counts the responses."""
+
+    COUNT = 3000
+
+    def __init__(self, url):
+        self.wire = rawhttp.Wire(harness.address_of(url), timeout=None)
+        self.answered = 0
+        self.threads = [threading.Thread(target=work, daemon=True) for work in (self.send, self.read)]
+        for thread in self.threads:
+            thread.start()
+
+    def send(self):
+        with contextlib.suppress(OSError):
+            self.wire.send(rawhttp.encode("GET", "/metrics", [("Accept-Encoding", "gzip")]) * self.COUNT)
+
+    def read(self):
+        with contextlib.suppress(OSError, ValueError):
+            while self.wire.response().status == 200:
+                self.answered += 1
+
+    def close(self):
+        with self.wire, contextlib.suppress(OSError):
+            self.wire.socket.shutdown(socket.SHUT_RDWR)
+            for thread in self.threads:
+                thread.join()
+
+
+def test_pipelined_scrapes(closing):
+    # Without fsyncs, puts and scrapes depend only on the processor, so a slow machine delays both alike.
+    cluster = closing(harness.Cluster(flags=["--unsafe-no-fsync"]))
+    urls = [f"http://127.0.0.1:{harness.free_port()}" for _ in cluster.members]
+    for member, url in zip(cluster.members, urls):
+        member.flags.append(f"--listen-metrics-urls={url}")
+        # The scrapes and the puts must share an event loop.
+        member.environment = {"GOMAXPROCS": "1"}
+    client = closing(Client(cluster.start().leader().client))
+    term = client.put("key").header.raft_term
+    floods = [closing(Scrapes(url)) for url in urls]
+    harness.eventually(lambda: all(flood.answered for flood in floods), 30, "the first responses", pause=0.005)
+    for number in range(20):
+        assert client.put("key").header.raft_term == term
+        assert min(flood.answered for flood in floods) < Scrapes.COUNT, f"only {number} puts during the flood"
+
+
+def connections_to(url):
+    """Returns the source addresses of the connections to a port, including those that were not accepted yet."""
+    rows = [line.split() for line in pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    return {row[1] for row in rows if row[2] == f"0100007F:{harness.address_of(url)[1]:04X}"}
+
+
+def test_keep_alives_for_a_stalled_leader(closing):
+    # Of two members, the follower cannot win an election, even if a slow machine prolongs the pause.
+    cluster = closing(harness.Cluster(2, flags=["--election-timeout=4000"])).start()
+    leader, (follower,) = cluster.leader(), cluster.followers()
+    clients = [closing(Client(follower.client)) for _ in range(4)]
+    leases = [clients[0].grant(600).ID for _ in range(100)]
+    streams = {closing(clients[n % 4].stream("LeaseKeepAlive")): leases[n::50] for n in range(50)}
+
+    def send(stream):
+        for lease in streams[stream]:
+            stream.send({"ID": lease})
+
+    def check(stream):
+        responses = [stream.next(60) for _ in streams[stream]]
+        assert {(each.ID, each.TTL) for each in responses} == {(lease, 600) for lease in streams[stream]}
+    # The follower learns that the leader runs etcd-swift.
+    for stream in streams:
+        send(stream)
+        check(stream)
+    earlier = connections_to(leader.peer)
+    leader.pause()
+    paused = time.monotonic()
+    for number, stream in enumerate(streams, 1):
+        send(stream)
+        time.sleep(max(0, paused + 2.8 * number / len(streams) - time.monotonic()))
+    opened = connections_to(leader.peer)
+    leader.resume()
+    for stream in streams:
+        check(stream)
+    count = len((opened | connections_to(leader.peer)) - earlier)
+    # Probes and Raft messages may need a few connections, too.
+    assert count <= 16 + 4
+
+
+def test_silent_connection_to_the_peer_port(start):
+    with socket.create_connection(harness.address_of(start().peer), 10 * harness.SLOWNESS) as silent:
+        assert silent.recv(1) == b""
+
+
+def test_rejoin_beside_silent_connections(closing):
+    cluster = closing(harness.Cluster(2))
+    flooded, restarted = cluster.members
+    flooded.wrapper = ["prlimit", "--nofile=512"]
+    cluster.start()
+    keys = fill(flooded, 3)
+    restarted.kill()
+    address = harness.address_of(flooded.peer)
+    for _ in range(800):
+        closing(socket.create_connection(address, 30))
+    # This request is last in the kernel's queue. The timeout of silent connections alone would admit it after a minute.
+    assert rawhttp.request(address, "GET", "/version", timeout=10 * harness.SLOWNESS).status == 200
+    restarted.start()
+    assert_recovered(cluster.members, keys)
