@@ -194,12 +194,12 @@ class SnapshotReader(LoadClient):
 
 
 @functools.cache
-def _tls_context(ca_file):
+def tls_context(ca_file):
     return ssl.create_default_context(cafile=ca_file)
 
 
 @functools.cache
-def _client_hello(context):
+def client_hello(context):
     outgoing = ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
         context.wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname="127.0.0.1").do_handshake()
@@ -216,9 +216,9 @@ class Handshaker(LoadClient):
         return harness.address_of(server.secure)
 
     async def attempt(self, link):
-        context = _tls_context(self.scene.ca.cert)
+        context = tls_context(self.scene.ca.cert)
         if self.number % 10:
-            await link.send(_client_hello(context))
+            await link.send(client_hello(context))
             size = 0
             while size < self.BYTES_UNTIL_CERTIFICATE:
                 size += len(await link.receive())

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import pathlib
 
 import v3load
@@ -15,44 +16,58 @@ from v3load import Client, harness
 
 # Large transactions shorten the fill with small values.
 FLAGS = ["--max-txn-ops", "1000"]
+NAMES = ("infra0", "infra1", "infra2")
+# Multiplies the number of clients.
+SCALE = float(os.environ.get("BENCH_SCALE", "1"))
 
 
-class Scene:
-    """Three new members, and a proxy if the row needs one, each in its own control group. They run until
-    `stack` is closed. `servers` has all of them, and `targets` those to which the clients connect."""
+class Servers:
+    """The `servers` of a row, which run until `stack` is closed. With `limits_memory`, each has its
+    own control group."""
 
-    def __init__(self, stack, binary, row):
-        self.stack, self.values = stack, row.values
+    def __init__(self, stack, limits_memory=True):
+        self.stack, self.limits_memory = stack, limits_memory
         self.servers, self.groups = [], []
-        # The revision of the latest event of each value so far.
-        self.revisions = []
-        place = stack.enter_context(v3load.workspace())
-        kind, flags = harness.Member, []
-        if row.needs_tls:
-            self.ca = CA(place, "ca")
-            pair = self.ca.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-            kind, flags = SecureMember, ["--cert-file", pair.cert, "--key-file", pair.key]
+        self.place = stack.enter_context(v3load.workspace())
+
+    def _bootstrap(self, members):
         cluster = harness.Cluster(size=0)
-        self.members = cluster.members = [
-            self._confine(kind(name, binary, directory=f"{place}/{name}", flags=FLAGS + flags))
-            for name in ("infra0", "infra1", "infra2")]
-        for member in self.members:
-            member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in self.members)
+        self.members = cluster.members = [self._confine(member) for member in members]
+        for member in members:
+            member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in members)
         self.leader = cluster.start().leader()
-        self.targets = self.members if row.target == "all" else [self.leader]
-        if row.target == "proxy":
-            self.targets = [self._confine(Proxy(binary, [member.client for member in self.members])).start()]
-        self.client = stack.enter_context(Client(self.leader.client))
 
     def _confine(self, server):
-        group = self.stack.enter_context(MemoryGroup(server.name))
-        server.wrapper = group.wrapper
-        self.groups.append(group)
+        if self.limits_memory:
+            group = self.stack.enter_context(MemoryGroup(server.name))
+            server.wrapper = group.wrapper
+            self.groups.append(group)
         self.servers.append(server)
         return self.stack.enter_context(contextlib.closing(server))
 
     def ended(self):
         return [server for server in self.servers if not server.alive()]
+
+
+class Scene(Servers):
+    """Three new members, and a proxy if the row needs one. The clients connect to `targets`."""
+
+    def __init__(self, stack, binary, row):
+        super().__init__(stack)
+        self.values = row.values
+        # The revision of the latest event of each value so far.
+        self.revisions = []
+        kind, flags = harness.Member, []
+        if row.needs_tls:
+            self.ca = CA(self.place, "ca")
+            pair = self.ca.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+            kind, flags = SecureMember, ["--cert-file", pair.cert, "--key-file", pair.key]
+        self._bootstrap([kind(name, binary, directory=f"{self.place}/{name}", flags=FLAGS + flags)
+                         for name in NAMES])
+        self.targets = self.members if row.target == "all" else [self.leader]
+        if row.target == "proxy":
+            self.targets = [self._confine(Proxy(binary, [member.client for member in self.members])).start()]
+        self.client = stack.enter_context(Client(self.leader.client))
 
     def database_bytes(self):
         """Returns the size of the largest database file."""

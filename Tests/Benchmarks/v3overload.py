@@ -1,5 +1,6 @@
 """Checks that no load of clients kills a member with limited memory, ours beside etcd. overload_rows.py has
-the loads. The arguments are names or patterns of rows. Started by scripts/bench.sh overload."""
+the loads, and overload_floods.py those that must not cause an election. The arguments are names or
+patterns of rows. Started by scripts/bench.sh overload."""
 
 import asyncio
 import collections
@@ -13,16 +14,16 @@ import signal
 import sys
 import time
 
+import overload_floods
+import overload_rows
 import v3load
 from cgroup import MEMORY_MIB
 from overload_bystander import bystander
-from overload_rows import ROWS
-from overload_scene import Scene
+from overload_scene import SCALE, Scene
 from overload_wire import Failure, Throttle
 from v3load import harness, v3_reference
 
-# Multiplies the number of clients.
-SCALE = float(os.environ.get("BENCH_SCALE", "1"))
+ROWS = overload_rows.ROWS | overload_floods.ROWS
 DEADLINE_SECONDS = float(os.environ.get("BENCH_DEADLINE", "60"))
 TICK_SECONDS = 0.2
 # How long a load continues after a server has ended, because more may follow.
@@ -148,7 +149,7 @@ def measure(row, binary):
         return result
 
 
-def compare(name, row):
+def compare(name, row, measure_row):
     """Measures and prints a row. Returns the conditions that our program has violated."""
     results = {}
     for program in v3load.CHOSEN:
@@ -158,7 +159,7 @@ def compare(name, row):
                 print(LINE.format(name, label, *"–" * LINE.count("{")))
                 continue
             label, binary = "etcd 3.4", v3_reference.ETCD34
-        results[program] = measure(row, binary)
+        results[program] = measure_row(row, binary)
         results[program].show(name, label)
     return results["ours"].violations(results.get("etcd")) if "ours" in results else []
 
@@ -174,9 +175,16 @@ def main(patterns):
     # SIGTERM must also delete the control groups and the data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     sys.stdout.reconfigure(line_buffering=True)
-    print(f"etcd {v3load.etcd_version()}; memory limit: {f'{MEMORY_MIB} MiB' if MEMORY_MIB else 'none'}\n{HEADING}")
-    failures = [f"FAILED {name}: {'; '.join(violations)}"
-                for name, row in chosen.items() if (violations := compare(name, row))]
+    limit = f"{MEMORY_MIB} MiB" if MEMORY_MIB else "none"
+    print(f"etcd {v3load.etcd_version()}; memory limit: {limit}")
+    failures = []
+    tables = [(overload_rows.ROWS, HEADING, measure),
+              (overload_floods.ROWS, overload_floods.HEADING, overload_floods.measure)]
+    for rows, heading, measure_row in tables:
+        if names := [name for name in chosen if name in rows]:
+            print(heading)
+        failures += [f"FAILED {name}: {'; '.join(violations)}" for name in names
+                     if (violations := compare(name, rows[name], measure_row))]
     return "\n".join(failures) or 0
 
 
