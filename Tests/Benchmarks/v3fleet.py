@@ -3,6 +3,7 @@ and a watch: memory, the time to notify all, and the reconnect storms after the 
 a rolling restart. Started by scripts/bench.sh fleet."""
 
 import contextlib
+import math
 import os
 import resource
 import statistics
@@ -16,6 +17,9 @@ from v3load import CHOSEN, harness
 
 CLIENTS, CALCULATED_CLIENTS = 30_000, 100_000
 TTL, CHANGES, GENERATORS = 60, 5, 2
+# The most clients that connect at a time, or 0 for no limit. Real clients have their own
+# processors, but these share two threads, and may time out while they wait for each other.
+CONNECTING = int(os.environ.get("BENCH_CONNECTING", "3000"))
 # The limit for each step after the setup. Clients that have not returned by then have lost their leases.
 STEP_SECONDS, SETUP_SECONDS = 1.5 * TTL, 5 * TTL
 # Counts that must be 0.
@@ -33,6 +37,7 @@ class Fleet:
             first, end = (clients * n // GENERATORS for n in (number, number + 1))
             self.processes.append(stack.enter_context(subprocess.Popen(
                 [os.environ["LOAD_GENERATOR"], "fleet", f"ports={ports}", f"first={first + 1}",
+                 f"connecting={math.ceil((CONNECTING or clients) / GENERATORS)}",
                  f"clients={end - first}", f"ttl={TTL}", f"cert={cluster.user.cert}", f"key={cluster.user.key}"],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)))
         self.wait_for(1, SETUP_SECONDS)

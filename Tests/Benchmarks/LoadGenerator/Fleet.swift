@@ -16,12 +16,11 @@ final class Fleet {
     private static let tickMilliseconds = 50
     /// The number of clients that make their first connection at the same time.
     private static let startingMax = 100
-    /// The most unfinished connections. Real clients have their own processors, but these share one
-    /// thread. With more, they would exceed their timeouts while they wait for each other.
-    static let connectingMax = 1_500
 
     let options: Options
     let ttl: Int
+    /// The most unfinished connections. Further clients wait before they connect.
+    let connectingMax: Int
     let sockets: SocketSettings
     /// The number of connections to each port, including unfinished ones.
     var connections: [UInt16: Int] = [:]
@@ -44,6 +43,7 @@ final class Fleet {
     init(_ options: Options) throws {
         self.options = options
         ttl = try options.count("ttl")
+        connectingMax = try options.count("connecting")
         // Room for the largest frame with its header.
         sockets = try SocketSettings(options, bufferSize: Wire.frameSize + 9)
         ids = try options.count("first")..<options.count("first") + options.count("clients")

@@ -71,7 +71,7 @@ final class FleetClient {
 
     func wake() throws {
         if isEstablished { return try exchange(sendRequests) }
-        if socket == nil, fleet.connecting.count == Fleet.connectingMax { return }
+        if socket == nil, fleet.connecting.count == fleet.connectingMax { return }
         if socket != nil { fleet.failedHandshakes += 1 }
         try reconnect()
     }
@@ -104,7 +104,7 @@ final class FleetClient {
         grant = nil
         fleet.connecting.remove(id)
         due = 0
-        guard fleet.connecting.count < Fleet.connectingMax else { return }
+        guard fleet.connecting.count < fleet.connectingMax else { return }
         let untried = fleet.connections.lazy.filter { !self.triedPorts.contains($0.key) }
         guard let port = untried.min(by: { $0.value < $1.value })?.key else {
             due = now() + Int(backoffSeconds * .random(in: Self.backoff.jitter) * 1e9)

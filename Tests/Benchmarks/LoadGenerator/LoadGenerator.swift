@@ -15,7 +15,7 @@ private let usage = """
       watches keys=                     creates idle watches
       leases keys= ttl=                 grants the leases 1 to `keys`, and keeps them alive
       fleet first= clients= ttl=        clients with a connection, a lease and a watch each, which
-                                        are numbered from `first`; see Fleet.swift
+            connecting=                 are numbered from `first`; see Fleet.swift
     requests, watches  files of messages with their gRPC prefixes
     connections=1      are spread over the ports of 127.0.0.1
     streams=1          concurrent calls on each connection
