@@ -5,25 +5,31 @@ import DequeModule
 import Raft
 import RuntimeCore
 
-/// Groups linearizable reads into ReadIndex rounds. At most one round is in progress at a time.
+/// Groups linearizable reads into ReadIndex rounds. A round normally begins when the previous one
+/// has ended. But between distant members that would double the latency, so slow rounds overlap.
 struct ReadIndexRounds {
+    /// The age of the newest round from which another one may begin, and the most rounds that do.
+    private static let overlapMilliseconds: UInt64 = 10
+    private static let overlappingMax = 8
+
     private struct Waiter {
         let id: UInt64
         let expires: Instant
     }
 
     private struct Round {
-        /// The contexts of the first request and of its retries.
-        var contexts: [Bytes] = []
+        let context: Bytes
+        /// May be empty in a retry, which is made for the readers of earlier rounds.
         let waiters: [Waiter]
-        var requestedAt: Instant
+        let requestedAt: Instant
     }
 
     private let retryMilliseconds: UInt64
-    /// Reads that wait for the next round. They cannot join the one in progress, whose index may be
+    /// Reads that wait for the next round. They cannot join one in progress, whose index may be
     /// older than a write that was acknowledged before they arrived.
     private var waiting: [Waiter] = []
-    private var round: Round?
+    /// The rounds in progress, oldest first. The first one has readers.
+    private var rounds: Deque<Round> = []
     private var nextContext: UInt64
     private var mustRetry = false
     /// Whether the last request was a retry, because no response had arrived in time.
@@ -36,7 +42,7 @@ struct ReadIndexRounds {
         nextContext = firstContext
     }
 
-    var isIdle: Bool { round == nil && waiting.isEmpty }
+    var isIdle: Bool { rounds.isEmpty && waiting.isEmpty }
 
     mutating func wait(id: UInt64, expires: Instant) {
         waiting.append(Waiter(id: id, expires: expires))
@@ -51,30 +57,33 @@ struct ReadIndexRounds {
     /// leadership.
     mutating func contextToRequest(now: Instant, hasLeader: Bool) -> Bytes? {
         guard hasLeader else { return nil }
-        if let current = round {
-            let isLate =
-                now >= current.requestedAt.advanced(byMilliseconds: retryMilliseconds)
-            guard mustRetry || isLate else { return nil }
+        if let newest = rounds.last?.requestedAt {
+            let isLate = now >= newest.advanced(byMilliseconds: retryMilliseconds)
+            let overlaps =
+                !waiting.isEmpty && rounds.count < Self.overlappingMax
+                && now >= newest.advanced(byMilliseconds: Self.overlapMilliseconds)
+            guard mustRetry || isLate || overlaps else { return nil }
             wasLate = isLate
-            round?.requestedAt = now
         } else {
             guard !waiting.isEmpty else { return nil }
             wasLate = false
-            round = Round(waiters: waiting, requestedAt: now)
-            waiting.removeAll(keepingCapacity: true)
         }
         mustRetry = false
         nextContext += 1
         let context = withUnsafeBytes(of: nextContext.bigEndian) { Bytes(Array($0)) }
-        round?.contexts.append(context)
+        rounds.append(Round(context: context, waiters: waiting, requestedAt: now))
+        waiting.removeAll(keepingCapacity: true)
         return context
     }
 
     /// Returns the reads that the response to `context` confirms; `nil` if no round waits for it.
+    /// They include those of earlier rounds, which have arrived before that request, too.
     mutating func confirmed(context: Bytes) -> [UInt64]? {
-        guard let current = round, current.contexts.contains(context) else { return nil }
-        round = nil
-        return current.waiters.map(\.id)
+        guard let last = rounds.firstIndex(where: { $0.context == context }) else { return nil }
+        let ids = rounds[...last].flatMap { $0.waiters.lazy.map(\.id) }
+        rounds.removeFirst(last + 1)
+        while rounds.first?.waiters.isEmpty == true { rounds.removeFirst() }
+        return ids
     }
 
     mutating func leaderChanged() { mustRetry = true }
@@ -94,8 +103,8 @@ struct ReadIndexRounds {
         let before = waiting.count
         waiting.removeAll { $0.expires <= now }
         dropped.unsentReads = before - waiting.count
-        if let current = round, current.waiters.allSatisfy({ $0.expires <= now }) {
-            round = nil
+        while let oldest = rounds.first, oldest.waiters.allSatisfy({ $0.expires <= now }) {
+            rounds.removeFirst()
             dropped.unansweredRound = true
         }
         return dropped

@@ -223,6 +223,21 @@ struct ConsensusRoleTests {
         #expect(bench.run([.messages([response])]).isEmpty)
     }
 
+    @Test("slow ReadIndex rounds overlap, and a response never confirms a later read")
+    func overlappingRounds() throws {
+        let bench = ConsensusBench()
+        bench.receive(Message(.heartbeat, from: 2, term: 2))
+        let responses = try (1...3 as ClosedRange<UInt64>).map { id in
+            _ = bench.tick()
+            let sent = bench.run([.readBarrier(id: id, expires: ConsensusBench.never)]).sent
+            let request = try #require(sent.first { $0.kind == .readIndex })
+            return Message(.readIndexResponse, from: 2, index: 1, entries: request.entries)
+        }
+        #expect(bench.receive(responses[0]).confirmedReads == [1])
+        #expect(bench.receive(responses[2]).confirmedReads == [2, 3])
+        #expect(bench.receive(responses[1]).confirmedReads.isEmpty)
+    }
+
     @Test("a retried ReadIndex request has a new context, and either response confirms its reads")
     func repeatedRead() {
         let bench = ConsensusBench()
