@@ -107,16 +107,14 @@ package final class GRPCProxy: Sendable {
             return text.bytes
         }
         let origins = cluster.endpoints.map(cluster.origin).shuffled()
-        func pages(_ grpcHandler: (any GRPCServerHandler)?) -> ProxyPages {
-            ProxyPages(
-                grpcHandler: grpcHandler, clients: clients, watchProbe: watchProbe,
-                requests: requests, origins: origins, metrics: metrics)
-        }
+        let checks = ProxyChecks(
+            clients: clients, watchProbe: watchProbe, requests: requests, origins: origins)
+        var pages = ProxyPages(checks, metrics: metrics)
+        pageHandler = pages
         var limits = GRPCServer.Settings(maxRequestBytes: 0)
         limits.messageBytesMax = GRPCProxy.receivedBytesMax
-        clientHandler = pages(
-            GRPCServer(table: table, dispatchers: dispatchers, settings: limits))
-        pageHandler = pages(nil)
+        pages.grpcHandler = GRPCServer(table: table, dispatchers: dispatchers, settings: limits)
+        clientHandler = pages
     }
 
     /// The longest message of a client, as in etcd's proxy.

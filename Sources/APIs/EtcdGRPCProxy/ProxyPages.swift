@@ -14,7 +14,41 @@ import struct NIOHTTP1.HTTPHeaders
 /// Serves a listener of the proxy. Shared by all its connections.
 struct ProxyPages: HTTPHandler {
     /// Serves gRPC; `nil` for a listener with pages only.
-    let grpcHandler: (any GRPCServerHandler)?
+    var grpcHandler: (any GRPCServerHandler)?
+    private let clusterMetrics: SharedPage
+    private let ownMetrics: SharedPage
+    private let clusterHealth: SharedPage
+    private let ownHealth: SharedPage
+
+    init(_ checks: ProxyChecks, metrics: @escaping @Sendable () -> [UInt8]) {
+        clusterMetrics = SharedPage(isCompressible: true) { await checks.clusterMetrics() }
+        ownMetrics = SharedPage(isCompressible: true) { .metrics(ByteBuffer(bytes: metrics())) }
+        clusterHealth = SharedPage(isCompressible: false) { .health(await checks.clusterFault()) }
+        ownHealth = SharedPage(isCompressible: false) { .health(await checks.proxyFault()) }
+    }
+
+    func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
+        .ignore
+    }
+
+    func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {
+        func respond(_ page: SharedPage.Content) {
+            responder.respond(status: page.status, headers: page.headers, body: page.body)
+        }
+        switch RequestTarget(head.target).rawPath {
+        case "/metrics": clusterMetrics.serve(head, responder)
+        case "/proxy/metrics": ownMetrics.serve(head, responder)
+        case "/health" where head.method == "GET": clusterHealth.serve(head, responder)
+        case "/proxy/health" where head.method == "GET": ownHealth.serve(head, responder)
+        case "/health", "/proxy/health":
+            respond(.error(405, "Method Not Allowed", ["Allow": "GET"]))
+        default: respond(.error(404, "404 page not found"))
+        }
+    }
+}
+
+/// The requests to the cluster that the pages need.
+struct ProxyChecks: Sendable {
     /// The clients through which the proxy forwards calls, one for each event loop.
     let clients: [Client]
     let watchProbe: Client
@@ -22,47 +56,16 @@ struct ProxyPages: HTTPHandler {
     let requests: HTTPClient
     /// Origins of the members, in random order.
     let origins: [String]
-    let metrics: @Sendable () -> [UInt8]
 
     private static let metricsTimeout = TimeAmount.seconds(10)
     private static let metricsBytesMax = 64 << 20
 
-    func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
-        .ignore
-    }
-
-    func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {
-        switch RequestTarget(head.target).rawPath {
-        case "/metrics": respond(responder, compressingFor: head) { await clusterMetrics() }
-        case "/proxy/metrics":
-            responder.respond(.metrics(ByteBuffer(bytes: metrics())), compressingFor: head)
-        case "/health" where head.method == "GET":
-            respond(responder) { .health(await clusterFault()) }
-        case "/proxy/health" where head.method == "GET":
-            respond(responder) { .health(await proxyFault()) }
-        case "/health", "/proxy/health":
-            responder.respond(.error(405, "Method Not Allowed", ["Allow": "GET"]))
-        default: responder.respond(.error(404, "404 page not found"))
-        }
-    }
-
-    private func respond(
-        _ responder: any HTTPResponder, compressingFor head: HTTPRequestHead? = nil,
-        with page: @escaping @Sendable () async -> HTTPClientResponse
-    ) {
-        let bound = NIOLoopBound(responder, eventLoop: responder.eventLoop)
-        Task {
-            let page = await page()
-            bound.eventLoop.execute { bound.value.respond(page, compressingFor: head) }
-        }
-    }
-
     /// The metrics of the first member that responds.
-    private func clusterMetrics() async -> HTTPClientResponse {
+    fileprivate func clusterMetrics() async -> SharedPage.Content {
         for origin in origins {
             let response = try? await requests.execute(
                 HTTPClientRequest(origin: origin, target: "/metrics"), on: clients[0].loop,
-                timeout: ProxyPages.metricsTimeout, maximumBody: ProxyPages.metricsBytesMax
+                timeout: Self.metricsTimeout, maximumBody: Self.metricsBytesMax
             ).get()
             if let response { return .metrics(response.body) }
         }
@@ -72,7 +75,7 @@ struct ProxyPages: HTTPHandler {
     // MARK: Health
 
     /// Returns why the clients of some event loop cannot read from the cluster, or `nil`.
-    private func clusterFault() async -> String? {
+    fileprivate func clusterFault() async -> String? {
         await withTaskGroup(of: String?.self) { group in
             for client in clients { group.addTask { await Self.readFault(of: client) } }
             for await fault in group where fault != nil { return fault }
@@ -94,7 +97,7 @@ struct ProxyPages: HTTPHandler {
     }
 
     /// Returns why clients cannot read or watch through the proxy, or `nil`.
-    private func proxyFault() async -> String? {
+    fileprivate func proxyFault() async -> String? {
         if let fault = await clusterFault() { return fault }
         let watch = watchProbe.watch(WatchCreateRequest(key: Bytes("a")))
         let responds = try? await firstToFinish { () throws(GRPCStatus) -> Bool in
@@ -107,42 +110,29 @@ struct ProxyPages: HTTPHandler {
     }
 }
 
-extension HTTPResponder {
-    fileprivate func respond(
-        _ response: HTTPClientResponse, compressingFor head: HTTPRequestHead? = nil
-    ) {
-        guard let head else {
-            return respond(status: response.status, headers: response.headers, body: response.body)
-        }
-        respond(
-            to: head, status: response.status, headers: response.headers,
-            compressible: response.body)
-    }
-}
-
-extension HTTPClientResponse {
-    fileprivate static func metrics(_ body: ByteBuffer) -> HTTPClientResponse {
-        HTTPClientResponse(
+extension SharedPage.Content {
+    fileprivate static func metrics(_ body: ByteBuffer) -> Self {
+        Self(
             status: 200, headers: ["Content-Type": "text/plain; version=0.0.4"], body: body)
     }
 
-    fileprivate static func health(_ fault: String?) -> HTTPClientResponse {
+    fileprivate static func health(_ fault: String?) -> Self {
         let reason = JSONValue.quoted(fault ?? "")
         let text = "{\"health\":\"\(fault == nil)\",\"reason\":\(reason)}"
         if fault != nil { return .error(503, text) }
-        return HTTPClientResponse(
+        return Self(
             status: 200, headers: ["Content-Type": "text/plain; charset=utf-8"],
             body: ByteBuffer(string: text))
     }
 
     fileprivate static func error(
         _ status: Int, _ text: String, _ extra: HTTPHeaders = [:]
-    ) -> HTTPClientResponse {
+    ) -> Self {
         var headers: HTTPHeaders = [
             "Content-Type": "text/plain; charset=utf-8", "X-Content-Type-Options": "nosniff",
         ]
         headers.add(contentsOf: extra)
-        return HTTPClientResponse(
+        return Self(
             status: status, headers: headers, body: ByteBuffer(string: text + "\n"))
     }
 }

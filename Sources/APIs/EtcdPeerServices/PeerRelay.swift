@@ -5,7 +5,6 @@ import EtcdGRPC
 import EtcdHTTP
 import EtcdHTTPClient
 package import EtcdMembership
-package import EtcdNet
 package import EtcdProto
 import EtcdRequestDispatch
 package import EtcdRequests
@@ -25,12 +24,12 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
     /// - Parameter clientOptions: the certificates for the client ports of the peers.
     package init(
         queries: ClusterQueries, transport: PeerTransport, handler: RequestHandler,
-        loops: EventLoops, clientOptions: TLSOptions
+        clientOptions: TLSOptions
     ) {
         self.clientOptions = clientOptions
         client = PeerServiceClient(
             client: queries.client, clusterID: handler.members.clusterID,
-            lineage: { handler.v3.lineageID }, loops: loops.all)
+            lineage: { handler.v3.lineageID }, loop: queries.loop)
         self.queries = queries
         self.transport = transport
         limit = .milliseconds(Int64(clamping: handler.requestTimeoutMilliseconds))
@@ -39,13 +38,13 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
     package func send(_ query: PeerQuery, on loop: any EventLoop) -> EventLoopFuture<PeerResponse> {
         switch query {
         case .lease(.renew(let id), let leader, let patience):
-            renew(id, at: leader, on: loop, patience: .milliseconds(Int64(clamping: patience)))
+            client.keepAlive(id, at: leader, on: loop, timeout: limit, patience: short(patience))
                 .map { .lease(LeaseTimeToLiveResponse(id: id, ttl: $0)) }
                 .recover { .failed(ServerError(relayed: $0)) }
         case .lease(.timeToLive(let id, let withKeys), let leader, let patience):
             client.timeToLive(
                 id, withKeys: withKeys, at: leader, on: loop,
-                timeout: limit, patience: .milliseconds(Int64(clamping: patience))
+                timeout: limit, patience: short(patience)
             )
             .map { .lease($0) }.recover { .failed(ServerError(relayed: $0)) }
         case .leaseTimes(let member, let term, let timeout):
@@ -79,16 +78,10 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
         }
     }
 
-    /// Forwards a keep-alive to the leader. Only an attempt with a short timeout joins a batch, so
-    /// that a slow keep-alive does not delay the rest of the batch for long.
-    private func renew(
-        _ id: Int64, at leader: [String], on loop: any EventLoop, patience: TimeAmount
-    )
-        -> EventLoopFuture<Int64>
-    {
-        patience < limit
-            ? client.keepAliveInBatch(id, at: leader, on: loop, timeout: limit, patience: patience)
-            : client.keepAlive(id, at: leader, on: loop, timeout: limit)
+    /// Returns the time limit of an attempt, or `nil` if it may take the whole request timeout.
+    private func short(_ milliseconds: UInt64) -> TimeAmount? {
+        let patience = TimeAmount.milliseconds(Int64(clamping: milliseconds))
+        return patience < limit ? patience : nil
     }
 
     package func promote(

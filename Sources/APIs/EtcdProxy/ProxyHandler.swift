@@ -43,7 +43,7 @@ package final class ProxyHandler: HTTPHandler {
     let client: HTTPClient
     let logger: Logger
     private let crossOrigins: CORSPolicy
-    private let metricsPage: @Sendable () -> [UInt8]
+    private let metricsPage: SharedPage
     private let exchanges = Atomic<Int>(0)
     private let lastWarningAt = Locked<NIODeadline?>(nil)
 
@@ -57,7 +57,7 @@ package final class ProxyHandler: HTTPHandler {
         self.metrics = metrics
         self.client = client
         self.logger = logger
-        self.metricsPage = metricsPage
+        self.metricsPage = SharedPage(metrics: metricsPage)
         crossOrigins = CORSPolicy(settings.crossOrigins)
     }
 
@@ -74,7 +74,7 @@ package final class ProxyHandler: HTTPHandler {
             return responder.respond(status: 501, headers: [:], body: ByteBuffer())
         }
         switch path(of: head) {
-        case "/metrics": ProxyHandler.respond(metricsPage(), to: head, responder)
+        case "/metrics": metricsPage.serve(head, responder)
         case "/v2/config/local/proxy" where head.method != "OPTIONS":
             respondEndpoints(head, responder)
         default:
@@ -147,16 +147,6 @@ package final class ProxyHandler: HTTPHandler {
             status: 200, headers: HTTPHeaders(corsFields), body: ByteBuffer(bytes: text))
     }
 
-    static func respond(
-        _ metrics: [UInt8], to head: HTTPRequestHead, _ responder: any HTTPResponder
-    ) {
-        responder.respond(
-            to: head, status: 200,
-            headers: [
-                "Content-Type": "text/plain; version=0.0.4; charset=utf-8"
-            ], compressible: ByteBuffer(bytes: metrics))
-    }
-
     static func respondNotFound(_ responder: any HTTPResponder) {
         respondPlain(404, "404 page not found", to: responder)
     }
@@ -209,9 +199,9 @@ package final class ProxyHandler: HTTPHandler {
 
 /// Serves a listener that has only metrics.
 package struct ProxyMetricsHandler: HTTPHandler {
-    private let page: @Sendable () -> [UInt8]
+    private let page: SharedPage
 
-    package init(page: @escaping @Sendable () -> [UInt8]) { self.page = page }
+    package init(page: @escaping @Sendable () -> [UInt8]) { self.page = SharedPage(metrics: page) }
 
     package var grpcHandler: (any GRPCServerHandler)? { nil }
 
@@ -223,9 +213,19 @@ package struct ProxyMetricsHandler: HTTPHandler {
         _ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
     ) {
         if RequestTarget(head.target).rawPath == "/metrics" {
-            ProxyHandler.respond(page(), to: head, responder)
+            page.serve(head, responder)
         } else {
             ProxyHandler.respondNotFound(responder)
+        }
+    }
+}
+
+extension SharedPage {
+    fileprivate convenience init(metrics: @escaping @Sendable () -> [UInt8]) {
+        self.init(isCompressible: true) {
+            Content(
+                headers: ["Content-Type": "text/plain; version=0.0.4; charset=utf-8"],
+                body: ByteBuffer(bytes: metrics()))
         }
     }
 }

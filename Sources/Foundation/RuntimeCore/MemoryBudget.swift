@@ -121,13 +121,17 @@ package final class MemoryBudget: Sendable {
     /// The right to offer a wide flow-control window, which ends when this object is released.
     package final class WideWindow: Sendable {
         private let budget: MemoryBudget
-        private let bytes: Int
+        package let bytes: Int
 
         /// Fails if the wide windows would exceed an eighth of the limit. They take no memory, but
         /// their senders may fill them at any time.
-        package init?(_ bytes: Int, in budget: MemoryBudget) {
+        ///
+        /// - Parameter sizes: the useful sizes. Unless it has the smallest of them, a window takes
+        ///   at most a quarter of what is left.
+        package init?(_ sizes: ClosedRange<Int>, in budget: MemoryBudget) {
             self.budget = budget
-            self.bytes = bytes
+            let left = budget.limit / 8 - budget.wideWindows.load(ordering: .sequentiallyConsistent)
+            bytes = min(max(left / 4, sizes.lowerBound), sizes.upperBound)
             let total = budget.wideWindows.add(bytes, ordering: .sequentiallyConsistent).newValue
             if total > budget.limit / 8 { return nil }
         }

@@ -9,9 +9,10 @@ package struct Processors: Sendable {
     /// The most processors that the process uses, because each event loop takes memory and
     /// descriptors even while it is idle.
     package static let countMax = 128
-    /// The number of a member's threads besides its event loops: the roles, the first thread of
-    /// each pool, the writers of log messages, and the threads of the Swift runtime.
-    package static let fixedThreads = 17
+    /// The number of a member's threads besides the event loops of its clients: the two event loops
+    /// for peers, the roles, the first thread of each pool, the writers of log messages, and the
+    /// threads of the Swift runtime.
+    package static let fixedThreads = 19
     /// The threads for each processor: an event loop, and one thread in each of the four pools that
     /// grow.
     private static let threadsPerProcessor = 5

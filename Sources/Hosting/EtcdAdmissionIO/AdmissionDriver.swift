@@ -213,7 +213,8 @@ package struct AdmissionDriver: Sendable {
     private func hashes(at urls: [String], of clusterID: UInt64, revision: Int64) async
         -> [String: HashKVResponse]
     {
-        let services = PeerServiceClient(client: queries.client, clusterID: clusterID, loops: [])
+        let services = PeerServiceClient(
+            client: queries.client, clusterID: clusterID, loop: queries.loop)
         let pending = urls.map {
             services.hashKV(
                 HashKVRequest(revision: revision), at: [$0], on: queries.loop,

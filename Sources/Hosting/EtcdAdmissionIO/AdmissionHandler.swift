@@ -196,10 +196,12 @@ extension AdmissionDriver {
         let urls = (config.listenClientURLs + config.advertiseClientURLs).filter {
             !$0.scheme.isUnix && $0.port != 0
         }
+        var settings = ListenerSettings(maxConnections: 4)
+        settings.closesIdleWhenFull = true
         for path in Set(urls.map { MemberWait.socketPath(host: $0.host, port: Int($0.port)) }) {
             guard let socket = try? BoundSocket(.unix(path: path)) else { continue }
             _ = try? await Listener.open(
-                socket, loops: loops, settings: ListenerSettings(maxConnections: 4),
+                socket, loops: loops, settings: settings,
                 handler: localSockets)
         }
     }

@@ -4,6 +4,7 @@ package import EtcdConfig
 package import EtcdHTTPServer
 package import EtcdNet
 package import Logging
+import NIOCore
 package import RuntimeCore
 
 /// The listeners of one kind (client, peer or metrics).
@@ -52,7 +53,14 @@ package struct Listeners: Sendable {
                 metadata: ["listener": "\(what)", "remote-addr": "\(client)", "error": "\(reason)"])
         }
         let budget = memory.makeBudget()
-        if case .clients = memory { settings.servesClients = true }
+        switch memory {
+        case .clients: settings.servesClients = true
+        case .metrics: settings.closesIdleWhenFull = true
+        case .peers:
+            settings.closesIdleWhenFull = true
+            settings.movesStreams = true
+            settings.silenceTimeout = .milliseconds(Int64(Limits.peerStreamTimeoutMilliseconds))
+        }
         settings.onMemoryReport = { log($0, of: budget, what: what, to: logger) }
         settings.onDroppedRequests = { count, client in
             logger.warning(
@@ -65,7 +73,7 @@ package struct Listeners: Sendable {
             for port in ports {
                 settings.tls = tls(port.schemes)
                 settings.budget = budget
-                if case .peers = memory, settings.tls?.authenticatesAll == true {
+                if case .peers = memory, !settings.admitsStrangers {
                     settings.budget = MemoryBudget()
                 }
                 allTLS.append(settings.tls)

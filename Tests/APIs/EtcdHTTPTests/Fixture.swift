@@ -85,7 +85,7 @@ final class Fixture {
         var services = HTTPServices(
             handler: handler, dispatchers: dispatchers, ownStatistics: FakePeers(),
             leaderStatistics: FakePeers(), metrics: FakePeers(), httpMetrics: metrics,
-            gateway: gateway,
+            background: ImmediatePool(), gateway: gateway,
             processDetails: {
                 ProcessDetails(
                     commandLine: ["etcd", "--name", "ref"], fileDescriptorLimit: 1024,

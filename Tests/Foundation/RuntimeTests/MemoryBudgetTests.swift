@@ -123,9 +123,15 @@ struct MemoryBudgetTests {
 
     @Test("wide windows are limited to an eighth of the budget")
     func windows() {
-        var windows = (0..<20).compactMap { _ in MemoryBudget.WideWindow(1 << 20, in: budget) }
+        var windows = (0..<20).compactMap { _ in
+            MemoryBudget.WideWindow(1 << 20...1 << 20, in: budget)
+        }
         #expect(windows.count == 8)
         windows.removeLast()
-        #expect(MemoryBudget.WideWindow(1 << 20, in: budget) != nil)
+        #expect(MemoryBudget.WideWindow(1 << 20...1 << 20, in: budget) != nil)
+        windows = []
+        windows = (0..<3).compactMap { _ in MemoryBudget.WideWindow(1 << 20...16 << 20, in: budget)
+        }
+        #expect(windows.map(\.bytes) == [16, 12, 9].map { budget.limit / 8 * $0 / 64 })
     }
 }

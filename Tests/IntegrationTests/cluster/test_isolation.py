@@ -1,6 +1,8 @@
 """Floods of the ports that need no credentials, and a stalled leader, do not disturb the members of a cluster."""
 
 import contextlib
+import ctypes
+import os
 import pathlib
 import socket
 import threading
@@ -62,6 +64,48 @@ def test_pipelined_scrapes(closing):
         assert min(flood.answered for flood in floods) < Scrapes.COUNT, f"only {number} puts during the flood"
 
 
+@contextlib.contextmanager
+def blocked(thread):
+    """Stops one thread of a member, as a debugger does, at a moment when it waits in epoll and so holds no lock."""
+    seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
+
+    def trace(request):
+        assert ctypes.CDLL(None, use_errno=True).ptrace(request, int(thread.name), None, None) == 0, ctypes.get_errno()
+
+    def stop():
+        trace(seize)
+        trace(interrupt)
+        os.waitpid(int(thread.name), any_thread)
+        call, argument = (thread / "syscall").read_text().split()[:2]
+        with contextlib.suppress(OSError):
+            if call != "-1" and "eventpoll" in os.readlink(thread / "fd" / str(int(argument, 16))):
+                return True
+        return trace(detach)
+    harness.eventually(stop, 30, "an idle event loop")
+    try:
+        yield
+    finally:
+        trace(detach)
+
+
+def test_blocked_event_loops(closing):
+    cluster = closing(harness.Cluster()).start()
+    client = closing(Client(cluster.leader().client))
+    term = client.put("key").header.raft_term
+    harness.eventually(lambda: all(each.log().count("stream-writer-type") >= 4 for each in cluster.members),
+                       30, "all streams")
+    with contextlib.ExitStack() as stack:
+        for member in cluster.members:
+            for thread in pathlib.Path(f"/proc/{member.pid}/task").iterdir():
+                # The groups of the clients and of the peer port. Threads of pools may end meanwhile.
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                    if (thread / "comm").read_text().startswith(("NIO-ELT-0-", "NIO-ELT-1-")):
+                        stack.enter_context(blocked(thread))
+        with pytest.raises(TimeoutError):
+            rawhttp.request(harness.address_of(cluster.members[0].client), "GET", "/version", timeout=5)
+    assert client.put("key").header.raft_term == term
+
+
 def connections_to(url):
     """Returns the source addresses of the connections to a port, including those that were not accepted yet."""
     rows = [line.split() for line in pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:]]
@@ -98,8 +142,8 @@ def test_keep_alives_for_a_stalled_leader(closing):
     for stream in streams:
         check(stream)
     count = len((opened | connections_to(leader.peer)) - earlier)
-    # Probes and Raft messages may need a few connections, too.
-    assert count <= 16 + 4
+    # Two of the 16 are replaced after each timeout. Probes and Raft messages may need a few connections, too.
+    assert count <= 16 + 8
 
 
 def test_silent_connection_to_the_peer_port(start):

@@ -12,8 +12,9 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="has no event 
 
 
 def event_loops(member):
+    """Returns the number of event loops for clients. Two more are for the peer port and for Raft."""
     names = pathlib.Path(f"/proc/{member.pid}/task").glob("*/comm")
-    return sum(name.read_text().startswith("NIO-ELT") for name in names)
+    return sum(name.read_text().startswith("NIO-ELT") for name in names) - 2
 
 
 @pytest.mark.parametrize("setting, loops", [

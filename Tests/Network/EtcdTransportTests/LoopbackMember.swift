@@ -41,7 +41,7 @@ final class LoopbackMember: Sendable {
         _ id: MemberID, loops: EventLoops, removed: [MemberID] = [],
         snapshots: SnapshotTransfers = SnapshotTransfers(files: MemorySnapshots()),
         services: (any PeerServices)? = nil, clusterID: UInt64 = testClusterID,
-        logger: Logger = .silent
+        logger: Logger = .silent, wrap: (PeerHTTPHandler) -> any HTTPHandler = { $0 }
     ) async throws {
         let handler = LateHandler()
         listener = try await Listener.bind(
@@ -55,9 +55,11 @@ final class LoopbackMember: Sendable {
             client: HTTPClient(loops: loops), delegate: delegate, snapshots: snapshots,
             clusterID: clusterID, logger: logger)
         handler.set(
-            PeerHTTPHandler(
-                transport: transport, versionJSON: { Array("{\"etcdserver\":\"3.5.33\"}".utf8) },
-                services: services))
+            wrap(
+                PeerHTTPHandler(
+                    transport: transport,
+                    versionJSON: { Array("{\"etcdserver\":\"3.5.33\"}".utf8) },
+                    services: services)))
     }
 
     func stop() async {

@@ -2,6 +2,7 @@
 //  3.5, and their meaning for the client.
 
 import EtcdHTTPClient
+import EtcdHTTPServer
 import EtcdMembership
 import EtcdNet
 import EtcdProto
@@ -155,7 +156,7 @@ struct PeerServicesTests {
         try await withLoops { loops in
             let member = try await LoopbackMember(1, loops: loops)
             let leader = PeerServiceClient(
-                client: HTTPClient(loops: loops), clusterID: testClusterID, loops: loops.all)
+                client: HTTPClient(loops: loops), clusterID: testClusterID, loop: loops.all[0])
             let (urls, loop, time) = (member.member.peerURLs, loops.next(), TimeAmount.seconds(20))
             let missing = PeerServiceError.failed("unexpected http status 404: 404 page not found")
             // A member without leases must not report one as expired.
@@ -184,14 +185,17 @@ struct PeerServiceClientTests {
     /// A member and a client of it.
     private func withLeader(
         _ services: FakeServices = FakeServices(), clusterID: UInt64 = testClusterID,
-        _ body: (ServiceCaller) async throws -> Void
+        takesBatches: Bool = true, _ body: (ServiceCaller) async throws -> Void
     ) async throws {
         try await withLoops { loops in
-            let member = try await LoopbackMember(1, loops: loops, services: services)
+            let member = try await LoopbackMember(1, loops: loops, services: services) {
+                peers -> any HTTPHandler in
+                takesBatches ? peers : WithoutBatches(next: peers)
+            }
             let client = PeerServiceClient(
-                client: HTTPClient(loops: loops), clusterID: clusterID, loops: loops.all)
+                client: HTTPClient(loops: loops), clusterID: clusterID, loop: loops.all[0])
             try await body(
-                ServiceCaller(client: client, urls: member.member.peerURLs, loop: loops.next()))
+                ServiceCaller(client: client, urls: member.member.peerURLs, loop: loops.all[0]))
             await member.stop()
         }
     }
@@ -242,7 +246,7 @@ struct PeerServiceClientTests {
 
     @Test("errors keep their meaning")
     func failures() async throws {
-        try await withLeader { leader in
+        try await withLeader(takesBatches: false) { leader in
             let number = { (error: PeerServiceError) in
                 100 + Int64(FakeServices.errors.firstIndex(of: error) ?? 99)
             }
@@ -312,7 +316,7 @@ struct PeerServiceClientTests {
         try await withLeader { leader in
             let futures = try await leader.loop.submit {
                 ([1, 100, 101] as [Int64]).map {
-                    leader.client.keepAliveInBatch(
+                    leader.client.keepAlive(
                         $0, at: leader.urls, on: leader.loop, timeout: leader.time,
                         patience: leader.time)
                 }
@@ -329,7 +333,7 @@ struct PeerServiceClientTests {
         try await withLeader { leader in
             let futures = try await leader.loop.submit {
                 (0..<KeepAliveBatch.countMax + 2).map { _ in
-                    leader.client.keepAliveInBatch(
+                    leader.client.keepAlive(
                         101, at: leader.urls, on: leader.loop, timeout: leader.time,
                         patience: leader.time)
                 }
@@ -350,14 +354,14 @@ struct PeerServiceClientTests {
         try await withLeader(services) { leader in
             let futures = try await leader.loop.submit {
                 ([1, 2, 3] as [Int64]).map {
-                    leader.client.keepAliveInBatch(
+                    leader.client.keepAlive(
                         $0, at: leader.urls, on: leader.loop, timeout: leader.time,
                         patience: leader.time)
                 }
             }.get()
             let times = try await EventLoopFuture.whenAllSucceed(futures, on: leader.loop).get()
             #expect(times == [60, 61, 62])
-            // The first keep-alive has been retried as a single request.
+            // The first keep-alive has been retried in a patient batch.
             #expect(calls.value.load(ordering: .sequentiallyConsistent) == 4)
         }
     }
@@ -377,76 +381,83 @@ struct PeerServiceClientTests {
         }
     }
 
-    @Test("concurrent keep-alives share a limited number of connections, and all complete")
-    func burst() async throws {
-        let (running, peak) = (Atomic<Int>.Box(), Atomic<Int>.Box())
-        let services = FakeServices { response in
-            let now = running.value.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
-            _ = peak.value.max(now, ordering: .sequentiallyConsistent)
-            MultiThreadedEventLoopGroup.singleton.next().scheduleTask(in: .milliseconds(1)) {
-                running.value.wrappingSubtract(1, ordering: .sequentiallyConsistent)
-                response()
-            }
-        }
-        try await withLeader(services) { leader in
-            let futures = (0..<500).map { _ in leader.keepAlive(1) }
-            for future in futures {
-                let time = try await future.get()
-                #expect(time == 60)
-            }
-            #expect(
-                peak.value.load(ordering: .sequentiallyConsistent) <= RequestLimiter.runningMax / 2)
-        }
-    }
-
-    @Test("sixteen event loops share the limit of two, and each receives its own responses")
-    func manyLoops() async throws {
+    @Test("the keep-alives of all event loops share a few connections to a leader that has stalled")
+    func stalledLeader() async throws {
         let gate = HeldResponses()
-        try await withLoops(count: 16) { loops in
-            let services = FakeServices { gate.hold($0) }
-            let member = try await LoopbackMember(1, loops: loops, services: services)
+        try await withLoops(count: 4) { loops in
+            let member = try await LoopbackMember(
+                1, loops: loops, services: FakeServices { gate.hold($0) })
             let client = PeerServiceClient(
-                client: HTTPClient(loops: loops), clusterID: testClusterID, loops: loops.all)
-            let futures = (0..<320).map { number in
-                let loop = loops.all[number % 16]
-                return client.keepAlive(
-                    1, at: member.member.peerURLs, on: loop, timeout: .seconds(50)
-                )
-                .map { ttl in loop.inEventLoop && ttl == 60 }
+                client: HTTPClient(loops: loops), clusterID: testClusterID, loop: loops.all[0])
+            let running = KeepAliveForwarder.running.upperBound
+            var futures: [EventLoopFuture<Bool>] = []
+            for number in 1...500 {
+                let loop = loops.next()
+                let ttl = client.keepAlive(
+                    1, at: member.member.peerURLs, on: loop, timeout: .seconds(50))
+                futures.append(ttl.map { loop.inEventLoop && $0 == 60 })
+                if number <= running { try await waitUntil { gate.count == number } }
             }
-            try await waitUntil { gate.count >= RequestLimiter.runningMax }
-            #expect(try await settledValue { gate.count } == RequestLimiter.runningMax)
+            #expect(try await settledValue { gate.count } == running)
             gate.release()
             for future in futures { #expect(try await future.get()) }
             await member.stop()
         }
     }
 
-    @Test("surplus requests are rejected at once, and expired ones are not sent")
-    func overload() async throws {
+    @Test("a keep-alive that never ends holds up neither a patient batch nor other requests")
+    func patientBatch() async throws {
         let gate = HeldResponses()
-        let services = FakeServices { gate.hold($0) }
+        let calls = Atomic<Int>.Box()
+        let services = FakeServices { response in
+            let call = calls.value.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
+            if call == 2 { response() } else { gate.hold(response) }
+        }
         try await withLeader(services) { leader in
-            // The share of one of the two loops.
-            let running = RequestLimiter.runningMax / 2
-            var futures = (0..<running).map { _ in leader.keepAlive(1) }
-            try await waitUntil { gate.count == running }
-            futures += (1..<RequestLimiter.waitingMax).map { _ in leader.keepAlive(1) }
-            var hasty = leader
-            hasty.time = .nanoseconds(0)
-            let late = hasty.keepAlive(1)
-            #expect(
-                await peerFailure(leader.keepAlive(1)) == .failed("too many requests to one member")
-            )
+            let futures = try await leader.loop.submit { [1, 2].map(leader.keepAlive) }.get()
+            #expect(try await futures[1].get() == 61)
+            #expect(try await leader.timeToLive(1, keys: false).get().ttl == 599)
             gate.release()
-            for future in futures {
-                let time = try await future.get()
-                #expect(time == 60)
-            }
-            #expect(await peerFailure(late) == .timeout)
+            #expect(try await futures[0].get() == 60)
         }
     }
 
+    @Test("surplus requests are rejected at once, and expired ones are not sent")
+    func overload() async throws {
+        try await withLeader { leader in
+            let running = ServiceSender.running.lowerBound
+            let futures = try await leader.loop.submit {
+                let sender = ServiceSender(
+                    client: HTTPClient(loops: leader.loop), loop: leader.loop)
+                return (0...running + ServiceSender.waitingMax).map { number in
+                    let status = leader.loop.makePromise(of: Int.self)
+                    sender.send(
+                        PeerServiceRequest("GET", "/version"), to: leader.urls,
+                        deadline: number < running ? .now() + leader.time : .now()
+                    ) { status.completeWith($0.map(\.status).mapError { $0 }) }
+                    return status.futureResult
+                }
+            }.get()
+            #expect(await peerFailure(futures[futures.count - 1]) == ServiceSender.overload)
+            for future in futures[..<running] { #expect(try await future.get() == 200) }
+            #expect(await peerFailure(futures[futures.count - 2]) == .timeout)
+        }
+    }
+}
+
+/// The peer port of a leader that runs etcd, which has no path for batches of keep-alives.
+private struct WithoutBatches: HTTPHandler {
+    let next: PeerHTTPHandler
+
+    func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
+        next.plan(for: head, responder: responder)
+    }
+
+    func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {
+        var head = head
+        if head.target == "/leases/renewals" { head.target = "/unknown" }
+        next.handle(head, body: body, responder: responder)
+    }
 }
 
 /// The error of a request that must fail; `nil` after an unexpected response.

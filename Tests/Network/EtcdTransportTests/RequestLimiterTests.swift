@@ -9,27 +9,39 @@ import Testing
 
 @Suite("Limits of service requests", .oneAtATime)
 struct RequestLimiterTests {
-    @Test("a burst shares a few connections, but does not wait long for slow requests")
-    func burst() {
-        let loop = EmbeddedEventLoop()
-        let limiter = RequestLimiter(loop: loop, loopCount: 2)
+    private let loop = EmbeddedEventLoop()
+    private let lane = RequestLimiter.Lane(member: ["a"], path: "/leases")
+
+    @Test("a member that has stalled gets further connections only one by one")
+    func growth() {
+        let limiter = RequestLimiter(loop: loop, running: 4...20, waitingMax: 300)
         var started = 0
-        for _ in 0..<300 { #expect(limiter.enter(for: ["a"]) { started += 1 }) }
-        #expect(started == 16)
-        limiter.leave(for: ["a"])
-        #expect(started == 17)
-        loop.advanceTime(by: RequestLimiter.patience)
-        #expect(started == 97)
+        for _ in 0..<300 { #expect(limiter.enter(lane) { started += 1 }) }
+        #expect(started == 4)
+        limiter.leave(lane)
+        #expect(started == 5)
+        loop.advanceTime(by: RequestLimiter.growthInterval * 10)
+        #expect(started == 15)
+        // The requests time out. Only four connections are replaced, until the member responds.
+        for _ in 0..<14 { limiter.leave(lane, hasLostConnection: true) }
+        loop.advanceTime(by: .seconds(10))
+        #expect(started == 19)
+        limiter.leave(lane)
+        loop.advanceTime(by: .seconds(10))
+        #expect(started == 36)
     }
 
-    @Test("requests to a member that does not respond do not delay requests to another member")
-    func deadMember() {
-        let loop = EmbeddedEventLoop()
-        let limiter = RequestLimiter(loop: loop, loopCount: 2)
-        while limiter.enter(for: ["dead"], {}) {}
+    @Test("slow requests delay neither other kinds of requests nor those to another member")
+    func lanes() {
+        let limiter = RequestLimiter(loop: loop, running: 4...20, waitingMax: 300)
+        while limiter.enter(lane, {}) {}
         loop.advanceTime(by: .seconds(1))
-        var isStarted = false
-        #expect(limiter.enter(for: ["alive"]) { isStarted = true })
-        #expect(isStarted)
+        var others = [lane, lane, lane]
+        others[0].member = ["b"]
+        others[1].path = "/members/hashkv"
+        others[2].isPatient = true
+        var started = 0
+        for other in others { #expect(limiter.enter(other) { started += 1 }) }
+        #expect(started == 3)
     }
 }

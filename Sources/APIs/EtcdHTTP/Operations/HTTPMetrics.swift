@@ -64,7 +64,7 @@ package final class HTTPMetrics: Sendable {
     }
 }
 
-/// Renders /metrics. Called on event loops; must not block.
+/// Renders /metrics. That takes milliseconds, so do not call it on an event loop.
 package protocol MetricsSource: Sendable {
     func metricsText() -> [UInt8]
 }

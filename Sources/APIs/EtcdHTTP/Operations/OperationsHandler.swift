@@ -11,7 +11,7 @@ import RuntimeCore
 
 struct OperationsHandler: Sendable {
     let handler: RequestHandler
-    let metrics: any MetricsSource
+    let metrics: SharedPage
     let processDetails: @Sendable () -> ProcessDetails
     let logLevel: (any LogLevelControl)?
 
@@ -35,10 +35,8 @@ struct OperationsHandler: Sendable {
     }
 
     func serveMetrics(_ exchange: Exchange) {
-        exchange.client.responder.respond(
-            to: exchange.head, status: 200,
-            headers: exchange.client.headers([("Content-Type", ContentType.metrics)]),
-            compressible: ByteBuffer(bytes: metrics.metricsText()))
+        metrics.serve(
+            exchange.head, exchange.client.responder, headers: exchange.client.headers([]))
     }
 
     func serveVariables(_ exchange: Exchange) {

@@ -7,7 +7,7 @@ package import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
 package import NIOCore
-import RuntimeCore
+package import RuntimeCore
 
 import struct NIOHTTP1.HTTPHeaders
 
@@ -17,7 +17,9 @@ package struct HTTPServices: Sendable {
     package var dispatchers: ReplyDispatchers
     package var ownStatistics: any SelfStatisticsSource
     package var leaderStatistics: any LeaderStatisticsSource
-    package var metrics: any MetricsSource
+    package let metrics: any MetricsSource
+    /// Serves `metrics` on all listeners.
+    let metricsPage: SharedPage
     package var httpMetrics: HTTPMetrics
     package var processDetails: @Sendable () -> ProcessDetails
     /// Serves gRPC on client listeners.
@@ -33,11 +35,13 @@ package struct HTTPServices: Sendable {
     /// Asks the peers whether they wait at startup; `nil` if that endpoint is not served.
     package var peers: (any PeerStatusSource)?
 
+    /// - Parameter background: renders the metrics.
     package init(
         handler: RequestHandler, dispatchers: ReplyDispatchers,
         ownStatistics: any SelfStatisticsSource,
         leaderStatistics: any LeaderStatisticsSource, metrics: any MetricsSource,
-        httpMetrics: HTTPMetrics, grpcHandler: (any GRPCServerHandler)? = nil,
+        httpMetrics: HTTPMetrics, background: any BackgroundPool,
+        grpcHandler: (any GRPCServerHandler)? = nil,
         gateway: (any HTTPHandler)? = nil,
         processDetails: @escaping @Sendable () -> ProcessDetails = ProcessDetails.current
     ) {
@@ -46,6 +50,11 @@ package struct HTTPServices: Sendable {
         self.ownStatistics = ownStatistics
         self.leaderStatistics = leaderStatistics
         self.metrics = metrics
+        metricsPage = SharedPage(on: background) {
+            SharedPage.Content(
+                headers: ["Content-Type": ContentType.metrics],
+                body: ByteBuffer(bytes: metrics.metricsText()))
+        }
         self.httpMetrics = httpMetrics
         self.grpcHandler = grpcHandler
         self.gateway = gateway
@@ -130,7 +139,8 @@ package final class HTTPRouter: HTTPHandler {
             handler: handler, ownStatistics: services.ownStatistics,
             leaderStatistics: services.leaderStatistics)
         operations = OperationsHandler(
-            handler: handler, metrics: services.metrics, processDetails: services.processDetails,
+            handler: handler, metrics: services.metricsPage,
+            processDetails: services.processDetails,
             logLevel: services.logLevel)
         health = HealthHandler(
             handler: handler, dispatchers: services.dispatchers, metrics: services.httpMetrics)

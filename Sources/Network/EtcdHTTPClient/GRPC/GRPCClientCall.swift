@@ -182,11 +182,11 @@ package final class GRPCClientCall {
     private func proceed() {
         guard !isPaused, reservation?.isWaiting != true else { return }
         if hasReserved { framing.reserveWholeMessage() }
-        if let budget = memory?.budget, wideWindow == nil, isOpen,
+        if let budget = memory?.budget, wideWindow == nil, isOpen, let connection,
             receivedBytes > MemoryBudget.smallBytes
         {
-            wideWindow = MemoryBudget.WideWindow(Int(HTTP2Library.window), in: budget)
-            if wideWindow != nil { connection?.widenWindow(of: id) }
+            wideWindow = HTTP2Library.wideWindow(roundTrip: connection.roundTrip, in: budget)
+            if let wideWindow { connection.widenWindow(of: id, to: wideWindow.bytes) }
         }
         extendWindow()
     }

@@ -49,7 +49,9 @@ package final class GRPCClientConnection: ChannelInboundHandler {
     private var timer: Scheduled<Void>?
     /// When the server has last sent anything.
     package private(set) var lastReceived = NIODeadline.now()
-    private var hasBegun = false
+    private var begunAt: NIODeadline?
+    /// The time until the server's SETTINGS frame arrived, which is one or two round trips.
+    private(set) var roundTrip = TimeAmount.zero
     private var isReading = false
     private var isFlushing = false
     private var isQueuedForFlush = false
@@ -70,7 +72,12 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         self.dialDeadline = dialDeadline
         session = HTTP2ClientLibrary.makeSession(
             owner: self,
-            streamWindow: settings.budget == nil ? HTTP2Library.window : HTTP2Library.narrowWindow)
+            streamWindow: settings.budget == nil
+                ? HTTP2Library.distantWindow : HTTP2Library.narrowWindow)
+        // Only the windows of the calls limit the memory.
+        if session != nil {
+            HTTP2Library.widenWindow(of: 0, to: HTTP2Library.distantWindow, in: session)
+        }
     }
 
     deinit { nghttp2_session_del(session) }
@@ -170,8 +177,8 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         flushSoon()
     }
 
-    func widenWindow(of id: Int32) {
-        HTTP2Library.widenWindow(of: id, in: session)
+    func widenWindow(of id: Int32, to bytes: Int) {
+        HTTP2Library.widenWindow(of: id, to: Int32(bytes), in: session)
         flushSoon()
     }
 
@@ -199,6 +206,7 @@ package final class GRPCClientConnection: ChannelInboundHandler {
     }
 
     func settingsReceived() {
+        if ready != nil, let begunAt { roundTrip = loop.now - begunAt }
         ready?.succeed(NIOLoopBound(self, eventLoop: loop))
         ready = nil
     }
@@ -214,7 +222,7 @@ package final class GRPCClientConnection: ChannelInboundHandler {
 
     package func handlerRemoved(context: ChannelHandlerContext) {
         // If connecting failed, `dial` reports the reason.
-        if hasBegun { end(lost("is closed")) }
+        if begunAt != nil { end(lost("is closed")) }
         self.context = nil
     }
 
@@ -224,7 +232,7 @@ package final class GRPCClientConnection: ChannelInboundHandler {
     }
 
     private func begin() {
-        hasBegun = true
+        begunAt = loop.now
         guard session != nil else { return end(GRPCStatus(.internal, "out of memory")) }
         timer = loop.assumeIsolated().scheduleTask(deadline: dialDeadline) { [weak self] in
             self?.dialTimedOut()

@@ -21,13 +21,13 @@ package final class HTTPClient: Sendable {
     ///     suits peers.
     ///   - localAddress: from which to connect, with port 0; `nil` for the system's choice.
     package init(
-        loops: any EventLoopGroup, tls: TLSContext? = nil, idleConnectionsMax: Int? = nil,
+        loops: [any EventLoop], tls: TLSContext? = nil, idleConnectionsMax: Int? = nil,
         localAddress: SocketAddress? = nil
     ) {
         self.tls = tls
         self.localAddress = localAddress
         var pools: [ObjectIdentifier: NIOLoopBoundBox<HTTPClientPool>] = [:]
-        for loop in loops.makeIterator() {
+        for loop in loops {
             pools[ObjectIdentifier(loop)] = .makeBoxSendingValue(
                 HTTPClientPool(
                     loop: loop, tls: tls, localAddress: localAddress,
@@ -36,13 +36,23 @@ package final class HTTPClient: Sendable {
         self.pools = pools
     }
 
+    /// Creates a client for exchanges on one event loop, or on those of a group.
+    package convenience init(
+        loops: any EventLoopGroup, tls: TLSContext? = nil, idleConnectionsMax: Int? = nil,
+        localAddress: SocketAddress? = nil
+    ) {
+        self.init(
+            loops: Array(loops.makeIterator()), tls: tls, idleConnectionsMax: idleConnectionsMax,
+            localAddress: localAddress)
+    }
+
     /// Creates a client for exchanges on any of the process's event loops.
     package convenience init(
         loops: EventLoops, tls: TLSContext? = nil, idleConnectionsMax: Int? = nil,
         localAddress: SocketAddress? = nil
     ) {
         self.init(
-            loops: loops.group, tls: tls, idleConnectionsMax: idleConnectionsMax,
+            loops: loops.all, tls: tls, idleConnectionsMax: idleConnectionsMax,
             localAddress: localAddress)
     }
 

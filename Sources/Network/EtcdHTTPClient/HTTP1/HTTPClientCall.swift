@@ -51,6 +51,7 @@ final class HTTPClientCall: HTTPClientExchange {
 
     private func dial() {
         isReused = false
+        response.hasDialled = true
         timer?.cancel()
         pool.connect(address, timeout: timeout) { result in
             switch result {

@@ -40,6 +40,8 @@ package struct HTTPClientResponse: Sendable {
     package var status: Int
     package var headers: HTTPHeaders
     package var body: ByteBuffer
+    /// Whether the exchange had to open a connection first.
+    package var hasDialled = false
 
     package init(status: Int, headers: HTTPHeaders, body: ByteBuffer) {
         self.status = status

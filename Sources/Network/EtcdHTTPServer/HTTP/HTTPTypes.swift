@@ -136,11 +136,28 @@ package protocol HTTPResponder: AnyObject {
     /// Announces that the response may wait indefinitely, as for a lock or an event. Other requests
     /// then no longer wait for the memory of this one. Does nothing by default.
     func beginWaiting()
+    /// Begins a response like `start`, and hands it over to another event loop. Its output then no
+    /// longer depends on the listener's loops. This responder must not be used any more.
+    ///
+    /// - Parameter resume: receives the responder for the body, on that responder's event loop. It
+    ///   is not called if the connection closes first. A response that shares its connection with
+    ///   others, as with HTTP/2, stays where it is.
+    func moveStream(
+        to loop: any EventLoop, status: Int, headers: HTTPHeaders,
+        resume: @escaping @Sendable (any HTTPResponder) -> Void)
 }
 
 extension HTTPResponder {
     package var acknowledgedBytes: UInt64 { 0 }
     package func beginWaiting() {}
+
+    package func moveStream(
+        to loop: any EventLoop, status: Int, headers: HTTPHeaders,
+        resume: @escaping @Sendable (any HTTPResponder) -> Void
+    ) {
+        start(status: status, headers: headers)
+        resume(self)
+    }
 
     package func startFinite(status: Int, headers: HTTPHeaders) {
         start(status: status, headers: headers)

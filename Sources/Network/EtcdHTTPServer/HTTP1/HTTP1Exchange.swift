@@ -90,6 +90,21 @@ final class HTTP1Exchange: HTTPResponder {
         startStream(status, headers, session)
     }
 
+    func moveStream(
+        to loop: any EventLoop, status: Int, headers: HTTPHeaders,
+        resume: @escaping @Sendable (any HTTPResponder) -> Void
+    ) {
+        guard let session, state == .waiting else { return }
+        let begin: @Sendable (HTTP1Exchange) -> Void = {
+            $0.start(status: status, headers: headers)
+            resume($0)
+        }
+        guard loop !== eventLoop, session.canMove else { return begin(self) }
+        state = .streaming
+        isOpenEnded = true
+        session.move(self, to: loop, begin)
+    }
+
     private func startStream(_ status: Int, _ headers: HTTPHeaders, _ session: HTTP1Session) {
         state = .streaming
         let hasBody = HTTPStatus.allowsBody(status) && !isHEAD

@@ -166,7 +166,7 @@ extension HTTP1Session {
     /// set again for the time that this request has left.
     func updateHeadTimeout() {
         guard case .head = phase, waitingHead == nil, input.readableBytes > 0, mayParseHead,
-            !waitsForMemory
+            !waitsForMemory, !hasInputForNextTurn
         else {
             headSince = nil
             return

@@ -56,13 +56,11 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     override func process() {
         guard !isProcessing else { return }
         isProcessing = true
-        while closing == .no, context != nil, step() {
-            if isOutputFull { flush() }
-        }
+        processInTurns(step)
         isProcessing = false
         reportHeldBytes()
         guard closing == .no, context != nil else { return }
-        if inputEnded, case .body = phase, !sinkIsBusy {
+        if inputEnded, case .body = phase, !sinkIsBusy, !hasInputForNextTurn {
             closeNow()
             return
         }
@@ -137,7 +135,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     override var heldOutputBytes: Int { exchanges.heldBytes }
 
     override var awaitsClient: Bool {
-        if waitsForMemory { return false }
+        if waitsForMemory || hasInputForNextTurn { return false }
         return switch phase {
         case .head: waitingHead == nil && mayParseHead
         case .body(_, .collector): true
@@ -147,6 +145,17 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         case .body(_, .discarding): exchanges.isEmpty
         case .stopped: false
         }
+    }
+
+    override var idleChannel: (any Channel)? {
+        let isIdle =
+            switch phase {
+            // A snapshot may take minutes.
+            case .body(_, .sink): false
+            case .body: true
+            case .head, .stopped: exchanges.isEmpty || !channelIsWritable
+            }
+        return isIdle && loop.settings.admitsStrangers ? context?.channel : nil
     }
 
     override func dropUnfinished() {
@@ -171,8 +180,12 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     func closeIfIdle() {
         guard closing == .no, exchanges.isEmpty, waitingHead == nil else { return }
         if case .body = phase, !inputEnded { return }
-        // Complete requests may still wait until the client has received earlier responses.
-        if inputEnded, !isDraining, input.readableBytes > 0, !channelIsWritable { return }
+        // Complete requests may wait for a turn, or until the client has received earlier output.
+        if inputEnded, !isDraining, input.readableBytes > 0,
+            !channelIsWritable || hasInputForNextTurn
+        {
+            return
+        }
         if isDraining || inputEnded {
             closeAfterFlush(lingering: input.readableBytes > 0 || holdsRead)
         }

@@ -1,7 +1,5 @@
 //  The limits and work budgets of the HTTP/2 connections of a server.
 
-import NIOCore
-
 enum HTTP2Limits {
     /// The maximum number of open streams of one connection. etcd has no limit; this one only stops
     /// faulty clients.
@@ -19,15 +17,11 @@ enum HTTP2Limits {
     static let scarceWrittenBytes = 40 << 10
     /// The work that a connection may do before it yields to the other connections of its event
     /// loop. One received gRPC message or one stream reset counts as 1. The whole budget takes
-    /// about 0.2 ms.
+    /// about 0.2 ms. Any input that takes `TurnQueue.turnTime` spends it, too.
     static let workBudget = 128
     /// How much of `workBudget` it costs to send `writtenBytes` of output, or to let streams that
     /// have become writable add more output.
     static let outputWork = 64
-    /// The delay before a connection that has yielded continues. NIO polls its sockets only when no
-    /// task is due, so a delay is the only way to let it read other connections. Polling takes
-    /// about as long as this delay, so no time is lost.
-    static let yieldDelay = TimeAmount.microseconds(5)
     /// Body parts that wait for a slow handler are joined up to this size.
     static let joinedPartBytes = 16 << 10
 }

@@ -5,6 +5,20 @@ import EtcdNet
 import NIOCore
 import RuntimeCore
 
+/// The state by which a connection chooses its flow-control windows.
+struct HTTP2Windows {
+    let openedAt: NIODeadline
+    /// The time until the client acknowledged the first SETTINGS frame.
+    var roundTrip: TimeAmount?
+    /// Whether new streams begin with the window of the connection, not with the narrow one.
+    var isWide = false
+    /// Set while `isWide`, and for as long as the connection has more than the default window.
+    var credit: MemoryBudget.WideWindow?
+
+    /// The window of the connection.
+    var bytes: Int32 { credit.map { Int32($0.bytes) } ?? HTTP2Library.window }
+}
+
 extension HTTP2Session {
     func fieldReceived(_ name: RequestFields.Text, _ value: RequestFields.Text, isRequest: Bool) {
         guard headerLimiter.admits(name.bytes.count + value.bytes.count, now: now) else {
@@ -118,25 +132,28 @@ extension HTTP2Session {
     /// takes one more round trip. So a connection gets the wide window after its first large
     /// request, and keeps it until a request has to wait.
     func chooseWindow(isWide: Bool) {
-        guard isWide != (wideWindow != nil) else { return }
         let budget = loop.settings.budget
+        guard isWide != windows.isWide, !isWide || !budget.isScarce(.requests) else { return }
         if isWide {
-            guard !budget.isScarce(.requests),
-                let window = MemoryBudget.WideWindow(Int(HTTP2Library.window), in: budget)
-            else { return }
-            wideWindow = window
-        } else {
-            wideWindow = nil
+            windows.credit =
+                windows.credit
+                ?? HTTP2Library.wideWindow(roundTrip: windows.roundTrip ?? .zero, in: budget)
+            guard windows.credit != nil else { return }
+            HTTP2Library.widenWindow(of: 0, to: windows.bytes, in: session)
+        } else if windows.bytes == HTTP2Library.window {
+            windows.credit = nil
         }
+        windows.isWide = isWide
         var setting = nghttp2_settings_entry(
             settings_id: Int32(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue),
-            value: UInt32(isWide ? HTTP2Library.window : HTTP2Library.narrowWindow))
+            value: UInt32(isWide ? windows.bytes : HTTP2Library.narrowWindow))
         nghttp2_submit_settings(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), &setting, 1)
     }
 
     /// Sends the window updates that a narrower window has made due. libnghttp2 does that by
     /// itself only since 1.48.
     func settingsAcknowledged() {
+        windows.roundTrip = windows.roundTrip ?? now - windows.openedAt
         for stream in streams { extendWindow(of: stream.id, by: 0) }
     }
 

@@ -40,7 +40,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
 
     private enum FlushState {
         case idle
-        /// The `ListenerLoop` will call `flush`.
+        /// The `ListenerLoop` or its `TurnQueue` will call `flush`.
         case scheduled
         /// `flush` is running, and schedules itself again if more output is queued meanwhile.
         case running(mustRepeat: Bool)
@@ -63,8 +63,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     var hasStreams: Bool { !streams.isEmpty }
     /// The number of streams whose requests are unfinished (`HTTP2Stream.isUnfinished`).
     var unfinishedStreams = 0
-    /// Set while new streams begin with the full flow-control window, not with the narrow one.
-    var wideWindow: MemoryBudget.WideWindow?
+    var windows: HTTP2Windows
     /// The total of received body bytes. It measures the progress of unfinished requests, so pings
     /// and other frames do not count.
     var receivedBodyBytes = 0
@@ -107,6 +106,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         grpcHandler = handler.grpcHandler
         let settings = loop.settings.http2
         memory = ConnectionMemory(info.memory)
+        windows = HTTP2Windows(openedAt: loop.eventLoop.now)
         clientPings = ClientPings(shortestMilliseconds: settings.clientPingMilliseconds)
         serverPings = ServerPings(settings, now: .now())
         session = HTTP2ServerLibrary.makeSession(owner: self)
@@ -159,6 +159,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         guard input.readableBytes > 0 else { return }
         // NIO can reuse its receive buffer only if there is no other reference to it.
         var received = exchange(&input, with: ByteBuffer())
+        let end = received.readableBytes > HTTP2Limits.sliceBytes ? now + TurnQueue.turnTime : nil
         while received.readableBytes > 0, acceptsInput {
             if inputState != .paused { inputState = isBudgetSpent ? .yielding : .flowing }
             guard inputState == .flowing else { return swap(&received, &input) }
@@ -168,6 +169,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
                     session, bytes.baseAddress?.assumingMemoryBound(to: UInt8.self), count)
                 return (count, result)
             }
+            if let end, now >= end { work += HTTP2Limits.workBudget }
             if taken < 0 {
                 // libnghttp2 has queued a GOAWAY, unless the client does not speak HTTP/2 at all.
                 advance(to: .failed)
@@ -195,7 +197,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
             if phase == .halfClosing { context.read() }
             return
         }
-        // The input of several reads collects only while many other connections are flushed first.
+        // The input of several reads collects only while the connection waits for a turn.
         let hasBacklog = input.readableBytes > 2 * loop.settings.readBytesMax
         holdsRead = !channelIsWritable || inputState != .flowing || hasBacklog
         if !holdsRead { context.read() }
@@ -241,7 +243,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         defer { work = 0 }
         if isBudgetSpent, inputState == .yielding || nghttp2_session_want_write(session) != 0 {
             flushState = .scheduled
-            return loop.flushAfterPolling(self)
+            return loop.turns.append { self.flush() }
         }
         if case .running(mustRepeat: true) = endState { flushSoon() }
         if phase == .failed || wantsNothing { closeAfterLastWrite(context) }
@@ -322,6 +324,11 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
             return false
         }
         return openBlockBytes > 0 || streams.contains { $0.awaitsClient }
+    }
+
+    var idleChannel: (any Channel)? {
+        let isIdle = !hasStreams || awaitsClient || streams.contains { $0.hasUnsentOutput }
+        return isIdle && loop.settings.admitsStrangers ? context?.channel : nil
     }
 
     func checkProgress() -> Bool {
@@ -443,7 +450,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         input = ByteBuffer()
         loop.remove(self)
         loop.unfinished.update(self, hasRequests: false, receivedBytes: receivedBodyBytes)
-        wideWindow = nil
+        windows.credit = nil
         queuedBytes = 0
         blockBytes = 0
         while let stream = streams.last {

@@ -191,7 +191,7 @@ package class HTTP2Stream {
 
     private final func admitUpload() {
         guard let session else { return }
-        HTTP2Library.widenWindow(of: id, in: session.session)
+        HTTP2Library.widenWindow(of: id, to: session.windows.bytes, in: session.session)
         session.extendWindow(of: id, by: exchange(&withheldBytes, with: 0))
         countRequest()
     }

@@ -1,5 +1,6 @@
 //  The common part of HTTP/1.1 and WebSocket connections: processes input only as far as the client
-//  receives its output, and writes once per event loop iteration.
+//  receives its output, takes turns with other connections, and writes once per event loop
+//  iteration.
 
 import EtcdNet
 import NIOCore
@@ -48,6 +49,13 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
     /// The memory of the buffers that the channel may still hold.
     private final var queuedBytes = 0
 
+    /// The time of this connection's work since its turn began.
+    private final var spentTime = TimeAmount.zero
+    /// Whether the connection waits for its next turn.
+    private final var isYielding = false
+    /// Whether `becameWritable` waits for that turn.
+    private final var owesWritable = false
+
     init(loop: ListenerLoop, memory: ClientMemory) {
         self.loop = loop
         self.memory = ConnectionMemory(memory)
@@ -82,6 +90,47 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         countOutput()
     }
 
+    var idleChannel: (any Channel)? { nil }
+
+    // MARK: Turns
+
+    final var hasInputForNextTurn: Bool { isYielding && input.readableBytes > 0 }
+
+    /// Calls `step` until it returns false, or until the rest of the input has to wait for the
+    /// next turn, which calls `process` again.
+    final func processInTurns(_ step: () -> Bool) {
+        while closing == .no, context != nil, input.readableBytes == 0 || !yields(), timed(step) {
+            if isOutputFull { flush() }
+        }
+    }
+
+    private final func notifyWritable() {
+        if yields() { owesWritable = true } else { timed(becameWritable) }
+    }
+
+    private final func timed<Result>(_ work: () -> Result) -> Result {
+        let start = loop.eventLoop.now
+        defer { spentTime += loop.eventLoop.now - start }
+        return work()
+    }
+
+    /// Returns whether the turn has ended, and queues the next one if so.
+    private final func yields() -> Bool {
+        guard !isYielding, spentTime >= TurnQueue.turnTime else { return isYielding }
+        isYielding = true
+        loop.turns.append { [self] in
+            isYielding = false
+            spentTime = .zero
+            // Both directions advance in each turn, so that neither starves the other.
+            let mustNotify = exchange(&owesWritable, with: false)
+            process()
+            if mustNotify, channelIsWritable { timed(becameWritable) }
+            resumeReading()
+            flush()
+        }
+        return true
+    }
+
     // MARK: Unfinished requests
 
     /// The memory of the unfinished request, without `input`.
@@ -104,7 +153,11 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         let unfinished = isOpen ? requestBytes + input.readableBytes : 0
         let served = isOpen ? servedBytes : 0
         if unfinished > MemoryBudget.smallBytes {
-            if upload == nil, loop.settings.servesClients { reserveMemory(received: unfinished) }
+            // Input that only waits for a turn may consist of small requests.
+            let isLarge = !isYielding || requestBytes > MemoryBudget.smallBytes
+            if upload == nil, isLarge, loop.settings.servesClients {
+                reserveMemory(received: unfinished)
+            }
         } else if served <= MemoryBudget.smallBytes || waitsForMemory || waitsIndefinitely {
             upload = nil
         }
@@ -148,6 +201,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         isReading = true
         guard closing == .no else { return }
         var received = unwrapInboundIn(data)
+        if !isYielding { spentTime = .zero }
         receivedBytes += received.readableBytes
         memory.transferredBytes += received.readableBytes
         if input.readableBytes == 0 {
@@ -169,11 +223,11 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
     /// Called when the channel asks for the next read. Delays that read while `mustNotRead` is
     /// true, which applies backpressure to the client.
     final func read(context: ChannelHandlerContext) {
-        if mustNotRead { holdsRead = true } else { context.read() }
+        if mustNotRead || hasInputForNextTurn { holdsRead = true } else { context.read() }
     }
 
     final func resumeReading() {
-        guard holdsRead, !mustNotRead, let context else { return }
+        guard holdsRead, !mustNotRead, !hasInputForNextTurn, let context else { return }
         holdsRead = false
         context.read()
     }
@@ -183,7 +237,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         if channelIsWritable {
             queuedBytes = 0
             countOutput()
-            becameWritable()
+            notifyWritable()
             process()
         }
         context.fireChannelWritabilityChanged()
@@ -232,7 +286,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
             }
             if channelIsWritable { queuedBytes = unflushedBytes }
             countOutput()
-            if mayHaveBeenFull, channelIsWritable { becameWritable() }
+            if mayHaveBeenFull, channelIsWritable { notifyWritable() }
         case .afterFlush:
             closing = .lastWrite
             let written = context.eventLoop.makePromise(of: Void.self)

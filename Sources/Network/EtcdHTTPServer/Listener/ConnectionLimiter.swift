@@ -30,12 +30,19 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     typealias InboundOut = any Channel
     typealias OutboundIn = Never
 
+    /// How often a full listener tries to make room.
+    static let roomInterval = TimeAmount.milliseconds(100)
+    /// How often a busy listener checks whether it can accept again.
+    private static let busyInterval = TimeAmount.milliseconds(1)
+
     private let maxConnections: Int
     private let shared: SharedConnections.State
-    /// Chooses the event loops of connections; `nil` if all use the same one.
-    private let balancer: ConnectionBalancer?
-    /// Called when any listener has taken the last of the shared room.
+    private let balancer: ConnectionBalancer
+    /// Called when any listener has taken the last of the shared room, and repeatedly from then on.
     private let makeRoom: () -> Void
+    /// Returns whether the accepted connections have more work than the event loops can do.
+    private let isBusy: () -> Bool
+    private var hasTimer = false
     private var context: ChannelHandlerContext?
     private(set) var connections = 0
     private var holdsRead = false
@@ -43,9 +50,10 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     private var whenEmpty: [() -> Void] = []
 
     init(
-        maxConnections: Int, shared: SharedConnections?, balancer: ConnectionBalancer?,
-        makeRoom: @escaping () -> Void
+        maxConnections: Int, shared: SharedConnections?, balancer: ConnectionBalancer,
+        makeRoom: @escaping () -> Void, isBusy: @escaping () -> Bool
     ) {
+        self.isBusy = isBusy
         self.makeRoom = makeRoom
         self.maxConnections = maxConnections
         self.shared = shared?.state.value ?? SharedConnections.State(room: 0)
@@ -65,11 +73,8 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     }
 
     func read(context: ChannelHandlerContext) {
-        if !hasRoom || isRetrying {
-            holdsRead = true
-        } else {
-            context.read()
-        }
+        holdsRead = true
+        resume()
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -77,12 +82,16 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         if connections > maxConnections { shared.room -= 1 }
         let accepted = unwrapInboundIn(data)
         let loop = accepted.eventLoop
-        balancer?.opened(on: loop)
+        balancer.opened(on: loop)
         accepted.closeFuture.hop(to: context.eventLoop).assumeIsolated().whenComplete { _ in
-            self.balancer?.closed(on: loop)
+            self.balancer.closed(on: loop)
             self.connectionClosed()
         }
         context.fireChannelRead(data)
+        makeRoomIfFull()
+    }
+
+    private func makeRoomIfFull() {
         if !hasRoom { for limiter in shared.limiters { limiter.makeRoom() } }
     }
 
@@ -116,9 +125,18 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     }
 
     private func resume() {
-        guard holdsRead, !isRetrying, hasRoom, let context else { return }
-        holdsRead = false
-        context.read()
+        guard holdsRead, !isRetrying, let context else { return }
+        if hasRoom, !isBusy() {
+            holdsRead = false
+            return context.read()
+        }
+        if exchange(&hasTimer, with: true) { return }
+        let delay = hasRoom ? Self.busyInterval : Self.roomInterval
+        context.eventLoop.assumeIsolated().scheduleTask(in: delay) {
+            self.hasTimer = false
+            self.makeRoomIfFull()
+            self.resume()
+        }
     }
 
     /// Calls `callback` when no connection is open: immediately or later, on this event loop.

@@ -111,7 +111,10 @@ extension Channel {
     /// Closes the socket at once. The TLS handler would first wait for the client's close_notify,
     /// and go on delivering requests meanwhile. Call it on the event loop.
     func closeAbruptly() {
-        let tls = try? pipeline.syncOperations.context(handlerType: NIOSSLServerHandler.self)
+        let handlers = pipeline.syncOperations
+        let tls =
+            (try? handlers.context(handlerType: NIOSSLServerHandler.self))
+            ?? (try? handlers.context(handlerType: MovableTLSHandler.self))
         if let tls { tls.close(promise: nil) } else { close(promise: nil) }
     }
 }

@@ -75,12 +75,13 @@ package final class Listener: Sendable {
             NIOLoopBound(
                 ConnectionLimiter(
                     maxConnections: settings.maxConnections, shared: settings.sharedConnections,
-                    balancer: settings.usesFirstLoop ? nil : ConnectionBalancer(loops),
-                    makeRoom: table.evictHandshakes),
+                    balancer: ConnectionBalancer(loops),
+                    makeRoom: { table.forEach { $0.makeRoom() } },
+                    isBusy: { table.shared.hasHandshakeBacklog }),
                 eventLoop: acceptLoop)
         }.get()
         var bootstrap = ServerBootstrap(
-            group: acceptLoop, childGroup: settings.usesFirstLoop ? loops.all[0] : loops.group
+            group: acceptLoop, childGroup: loops.group
         )
         .serverChannelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
@@ -167,12 +168,12 @@ package final class Listener: Sendable {
 private struct ConnectionTable: Sendable {
     private let entries: [(loop: any EventLoop, state: NIOLoopBoundBox<ListenerLoop?>)]
     private let settings: ListenerSettings
-    private let shared: SharedListenerLimits
+    let shared: SharedListenerLimits
 
     init(loops: EventLoops, settings: ListenerSettings) {
         self.settings = settings
         shared = SharedListenerLimits(
-            loopCount: settings.usesFirstLoop ? 1 : loops.all.count,
+            loopCount: loops.all.count,
             handshakesMax: TLSHandshakeQueue.countMax(memoryBytes: settings.memoryBytes))
         entries = loops.all.map {
             ($0, NIOLoopBoundBox.makeEmptyBox(valueType: ListenerLoop.self, eventLoop: $0))
@@ -194,11 +195,6 @@ private struct ConnectionTable: Sendable {
         let made = ListenerLoop(eventLoop: entry.loop, settings: settings, shared: shared)
         entry.state.value = made
         return made
-    }
-
-    /// Frees the descriptors of old TLS handshakes, so that they cannot block new clients.
-    func evictHandshakes() {
-        forEach { $0.handshakes.evict(beyond: TLSHandshakeQueue.guaranteedCount) }
     }
 
     /// Schedules `body` on every event loop.

@@ -16,6 +16,9 @@ protocol ServerConnection: ChannelInboundHandler {
     func flush()
     /// Calls `ConnectionMemory.checkProgress`, and returns whether the client has stalled.
     func checkProgress() -> Bool
+    /// The channel, if the connection only waits for a client that has not shown a trusted
+    /// certificate. A full listener may close it.
+    var idleChannel: (any Channel)? { get }
     /// Finishes requests in flight and closes; closes immediately if idle.
     func drain()
     /// Closes now.
@@ -28,6 +31,7 @@ extension ServerConnection {
     func processInput() {}
     func prepareOutput() {}
     func checkProgress() -> Bool { false }
+    var idleChannel: (any Channel)? { nil }
 
     func handlerRemoved(context: ChannelHandlerContext) { connectionLost() }
 
@@ -55,6 +59,14 @@ final class SharedListenerLimits: Sendable {
     /// the number of those still in progress.
     let begunHandshakes = Atomic(0)
     let openHandshakes = Atomic(0)
+    /// The number of handshakes that wait for a turn.
+    let waitingHandshakes = Atomic(0)
+
+    /// Whether new connections had better wait in the kernel, where they take no memory and do not
+    /// push out the handshakes that have begun.
+    var hasHandshakeBacklog: Bool {
+        waitingHandshakes.load(ordering: .sequentiallyConsistent) > 256
+    }
 
     init(loopCount: Int = 1, handshakesMax: Int = TLSHandshakeQueue.guaranteedCount) {
         self.loopCount = loopCount
@@ -70,6 +82,8 @@ final class ListenerLoop {
     let callFields = CallFieldBlocks()
     let handshakes: TLSHandshakeQueue
     let timers: TimerQueue
+    let turns: TurnQueue
+    let shared: SharedListenerLimits
     let unfinished: UnfinishedRequests
     var certificates = PeerCertificateCache()
     private(set) var isDraining = false
@@ -78,11 +92,11 @@ final class ListenerLoop {
     private var mayHaveStalls = false
     private var dates = DateCache()
     private var waitingForFlush: [any ServerConnection] = []
-    private var yielding: [any ServerConnection] = []
     private var spareBuffers: [ByteBuffer] = []
     /// How many more bytes `spareBuffers` may hold before this loop's share is used up.
     private var spareRoom: Int
-    private var connections: [ObjectIdentifier: any ServerConnection] = [:]
+    private var connections:
+        [ObjectIdentifier: (handler: any ServerConnection, since: NIODeadline)] = [:]
 
     /// The number of failed connections that wait to be closed.
     private var lingering = 0
@@ -92,11 +106,6 @@ final class ListenerLoop {
     private static let lingerTime = TimeAmount.milliseconds(250)
     /// The number of connections that are flushed together. Each needs a buffer meanwhile.
     private static let groupSize = 16
-    /// The most connections that are flushed before the event loop reads its sockets again. That
-    /// takes some 20 ms, whereas one event for all watchers of a fleet would delay heartbeats.
-    static let flushesMax = 512
-    /// Long enough that the timer is not yet due when NIO decides whether to read its sockets.
-    private static let pollingDelay = TimeAmount.microseconds(50)
     private static let bufferBytes = 4_096
     private static let spareBufferBytesMax = 128 << 10
 
@@ -108,6 +117,8 @@ final class ListenerLoop {
         self.settings = settings
         handshakes = TLSHandshakeQueue(eventLoop: eventLoop, shared: shared)
         timers = TimerQueue(eventLoop: eventLoop)
+        turns = TurnQueue.of(eventLoop)
+        self.shared = shared
         spareRoom = max(
             Self.spareBufferBytesMax, SharedListenerLimits.spareBytesMax / shared.loopCount)
         unfinished = UnfinishedRequests(eventLoop: eventLoop, report: settings.onDroppedRequests)
@@ -127,40 +138,18 @@ final class ListenerLoop {
         eventLoop.assumeIsolated().execute { self.flushAll() }
     }
 
-    /// Schedules `connection.flush()` for after the event loop has read from its other connections.
-    /// NIO reads only when no task is due. Therefore all connections that yield share one timer,
-    /// which is set only after all of them have been served.
-    func flushAfterPolling(_ connection: any ServerConnection) {
-        yielding.append(connection)
-        guard yielding.count == 1 else { return }
-        let loop = eventLoop.assumeIsolated()
-        loop.execute {
-            loop.scheduleTask(in: HTTP2Limits.yieldDelay) {
-                for connection in exchange(&self.yielding, with: []) { self.flushLater(connection) }
-            }
-        }
-    }
-
     /// Flushes the waiting connections in groups: first the input of all, then their output, then
     /// the writes. A system call evicts our code from the processor's caches, so a write after each
     /// connection would make a request take a fifth longer.
     private func flushAll() {
         var batch = exchange(&waitingForFlush, with: [])
-        let hasMore = batch.count > Self.flushesMax
-        if hasMore {
-            waitingForFlush = Array(batch[Self.flushesMax...])
-            batch.removeSubrange(Self.flushesMax...)
-        }
         for start in stride(from: 0, to: batch.count, by: Self.groupSize) {
             let group = batch[start...].prefix(Self.groupSize)
             for connection in group { connection.processInput() }
             for connection in group { connection.prepareOutput() }
             for connection in group { connection.flush() }
         }
-        if hasMore {
-            let loop = eventLoop.assumeIsolated()
-            loop.execute { loop.scheduleTask(in: Self.pollingDelay) { self.flushAll() } }
-        } else if waitingForFlush.isEmpty {
+        if waitingForFlush.isEmpty {
             // Keeps the array's storage for the next iteration.
             batch.removeAll(keepingCapacity: true)
             swap(&batch, &waitingForFlush)
@@ -189,7 +178,7 @@ final class ListenerLoop {
     // MARK: Connections
 
     func add(_ connection: any ServerConnection) {
-        connections[ObjectIdentifier(connection)] = connection
+        connections[ObjectIdentifier(connection)] = (connection, eventLoop.now)
         reviewLater()
     }
 
@@ -206,7 +195,7 @@ final class ListenerLoop {
         let isFilling = budget.usedBytes > budget.limit / 2
         if isFilling || mayHaveStalls {
             mayHaveStalls = false
-            for connection in connections.values where connection.checkProgress() {
+            for connection in connections.values where connection.handler.checkProgress() {
                 mayHaveStalls = true
             }
         }
@@ -233,13 +222,27 @@ final class ListenerLoop {
         return true
     }
 
+    /// Frees descriptors, because the listener is full. Closes old TLS handshakes. If the settings
+    /// allow it, also closes the oldest idle connections, up to half of all connections.
+    func makeRoom() {
+        handshakes.evict(beyond: TLSHandshakeQueue.guaranteedCount)
+        guard settings.closesIdleWhenFull else { return }
+        let latest = eventLoop.now - ConnectionLimiter.roomInterval
+        let idle = connections.values.filter { $0.since <= latest && $0.handler.idleChannel != nil }
+        for connection in idle.sorted(by: { $0.since < $1.since }).prefix(
+            (connections.count + 1) / 2)
+        {
+            connection.handler.idleChannel?.closeAbruptly()
+        }
+    }
+
     func drain() {
         isDraining = true
-        for connection in Array(connections.values) { connection.drain() }
+        for connection in Array(connections.values) { connection.handler.drain() }
     }
 
     func closeAll() {
-        for connection in Array(connections.values) { connection.closeNow() }
+        for connection in Array(connections.values) { connection.handler.closeNow() }
     }
 }
 

@@ -19,8 +19,12 @@ package struct ListenerSettings: Sendable {
     package var http2 = HTTP2Settings()
     /// The TLS settings; `nil` if the listener serves only plain text.
     package var tls: ListenerTLS?
-    /// Whether all connections use the first event loop instead of being distributed.
-    package var usesFirstLoop = false
+    /// The time within which a new connection must send its first bytes; `nil` for no limit.
+    package var silenceTimeout: TimeAmount?
+    /// Whether idle connections are closed while the listener has no room for new ones.
+    package var closesIdleWhenFull = false
+    /// Whether `HTTPResponder.moveStream` works behind TLS.
+    package var movesStreams = false
     /// The web pages that may use the listener. By default, only pages that it serves itself.
     package var origins = CORSPolicy()
     /// The memory of all connections, which other listeners may use, too.
@@ -38,6 +42,9 @@ package struct ListenerSettings: Sendable {
     /// The most bytes that one event loop iteration reads from a connection before it serves the
     /// other connections.
     package var readBytesMax = 64 << 10
+
+    /// Whether clients without a trusted certificate can send requests.
+    package var admitsStrangers: Bool { tls?.authenticatesAll != true }
 
     package init(
         maxConnections: Int = .max,

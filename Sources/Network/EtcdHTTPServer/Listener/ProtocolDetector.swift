@@ -22,7 +22,7 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
     private var memory: ClientMemory?
     private var received = ByteBuffer()
     private var isDecided = false
-    private var timer: Scheduled<Void>?
+    private var timer: TimerQueue.Timer?
 
     init(loop: ListenerLoop, handler: any HTTPHandler, info: ConnectionInfo? = nil) {
         self.loop = loop
@@ -43,6 +43,7 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
         self.context = context
         memory = knownInfo?.memory ?? loop.openAccount(of: context.channel)
         loop.add(self)
+        if let timeout = loop.settings.silenceTimeout { setTimer(in: timeout) }
         if loop.isDraining { closeNow() }
     }
 
@@ -56,12 +57,14 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
         guard !isDecided else { return context.fireChannelRead(data) }
         if received.readableBytes == 0 { received = part } else { received.writeBuffer(&part) }
         switch Self.decision(received.readableBytesView) {
-        case .undecided: setTimer()
+        case .undecided: setTimer(in: loop.settings.headerTimeout)
         case .tls: startTLS()
         case .http1: hand(to: HTTP1Session(loop: loop, handler: handler, info: info(context)))
         case .http2: hand(to: HTTP2Session(loop: loop, handler: handler, info: info(context)))
         }
     }
+
+    var idleChannel: (any Channel)? { loop.settings.admitsStrangers ? context?.channel : nil }
 
     func flush() {}
     func drain() { closeNow() }
@@ -95,7 +98,7 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
     private func leave(adding add: (ChannelHandlerContext) throws -> Void) {
         guard let context else { return }
         isDecided = true
-        timer?.cancel()
+        loop.timers.cancel(timer)
         let first = received
         received = ByteBuffer()
         do {
@@ -107,15 +110,15 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
         context.pipeline.syncOperations.removeHandler(self, promise: nil)
     }
 
-    private func setTimer() {
+    private func setTimer(in timeout: TimeAmount) {
         guard timer == nil else { return }
-        timer = loop.eventLoop.assumeIsolated().scheduleTask(in: loop.settings.headerTimeout) {
+        timer = loop.timers.schedule(at: loop.eventLoop.now + timeout) {
             [weak self] in self?.closeNow()
         }
     }
 
     func connectionLost() {
-        timer?.cancel()
+        loop.timers.cancel(timer)
         context = nil
         loop.remove(self)
     }

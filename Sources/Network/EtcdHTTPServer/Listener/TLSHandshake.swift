@@ -21,6 +21,7 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
     private let loop: ListenerLoop
     private let handler: any HTTPHandler
     private let tls: ListenerTLS
+    private let gate: TLSHandshakeGate
     private var sslHandler: NIOSSLServerHandler?
     private var chains: SessionChains?
     private var context: ChannelHandlerContext?
@@ -42,9 +43,10 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         self.loop = loop
         self.handler = handler
         self.tls = tls
+        gate = TLSHandshakeGate(loop: loop)
     }
 
-    /// Adds `NIOSSLServerHandler` and this handler.
+    /// Adds `TLSHandshakeGate`, `NIOSSLServerHandler` and this handler.
     static func install(
         in pipeline: ChannelPipeline.SynchronousOperations,
         position: ChannelPipeline.SynchronousOperations.Position, _ handshake: TLSHandshake
@@ -57,7 +59,10 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         handshake.chains = chains
         // In this order this handler receives all events of `NIOSSLServerHandler`.
         try pipeline.addHandler(handshake, position: position)
-        try pipeline.addHandler(sslHandler, position: .before(handshake))
+        try pipeline.addHandler(handshake.gate, position: .before(handshake))
+        try pipeline.addHandler(
+            handshake.loop.settings.movesStreams ? MovableTLSHandler(sslHandler) : sslHandler,
+            position: .before(handshake))
     }
 
     var hasEnded: Bool { phase == .ended }
@@ -87,6 +92,7 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if case .handshakeCompleted? = event as? TLSUserEvent {
+            gate.isComplete = true
             acknowledge(context)
             check()
         } else if let event = event as? ChannelEvent, event == .inputClosed {
@@ -113,6 +119,8 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
     func read(context: ChannelHandlerContext) {
         if phase == .lookingUp { holdsRead = true } else { context.read() }
     }
+
+    var idleChannel: (any Channel)? { gate.isWaiting || gate.isComplete ? nil : context?.channel }
 
     func flush() {}
     func drain() { closeNow() }

@@ -14,7 +14,7 @@ final class TLSHandshakeQueue {
     static let guaranteedCount = 2_048
 
     /// The most handshakes that one call of `evict` ends. Closing thousands of connections at once
-    /// would delay heartbeats, and each new connection causes another call.
+    /// would delay other clients, and each new connection causes another call.
     private static let evictionsMax = 16
 
     /// Returns the number of handshakes, of about 50 KiB each, that take a tenth of the memory.

@@ -61,14 +61,15 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
     override func process() {
         guard !isProcessing else { return }
         isProcessing = true
-        while closing == .no, !sinkIsBusy, channelIsWritable, let context {
+        processInTurns {
+            guard !sinkIsBusy, channelIsWritable, let context else { return false }
             do throws(WebSocketProtocolError) {
-                guard let frame = try nextFrame(context) else { break }
+                guard let frame = try nextFrame(context) else { return false }
                 try take(frame)
             } catch {
                 reject(error)
             }
-            if isOutputFull { flush() }
+            return true
         }
         isProcessing = false
         reportHeldBytes()
@@ -78,7 +79,7 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
     override var requestBytes: Int { (fragments?.readableBytes ?? 0) + (sink?.heldBytes ?? 0) }
 
     override var servedBytes: Int { firstMessageBytes ?? 0 }
-    override var awaitsClient: Bool { !mustNotRead }
+    override var awaitsClient: Bool { !mustNotRead && !hasInputForNextTurn }
 
     private func nextFrame(_ context: ChannelHandlerContext) throws(WebSocketProtocolError)
         -> WebSocketFrame?

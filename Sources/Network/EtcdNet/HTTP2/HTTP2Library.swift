@@ -1,10 +1,15 @@
 //  Creates the libnghttp2 sessions of clients and servers, one per connection.
 
 package import CNGHTTP2
+package import NIOCore
+package import RuntimeCore
 
 package enum HTTP2Library {
-    /// The receive window of a connection, and of a stream that need not wait for memory.
+    /// The receive window that suffices within one data centre.
     package static let window: Int32 = 1 << 20
+    /// The receive window for any distance (the maximum of gRPC in Go). It is more than the largest
+    /// TCP window that Linux allows by default.
+    package static let distantWindow: Int32 = 16 << 20
     /// The receive window of a stream whose long messages must wait for the memory budget
     /// (HTTP/2's default, with which Go begins, too).
     package static let narrowWindow: Int32 = 65_535
@@ -60,9 +65,19 @@ package enum HTTP2Library {
         return session
     }
 
-    /// Gives one stream the full receive window.
-    package static func widenWindow(of stream: Int32, in session: OpaquePointer?) {
+    /// Raises the receive window of a stream, or that of the connection for stream 0.
+    package static func widenWindow(of stream: Int32, to bytes: Int32, in session: OpaquePointer?) {
         nghttp2_session_set_local_window_size(
-            session, UInt8(NGHTTP2_FLAG_NONE.rawValue), stream, window)
+            session, UInt8(NGHTTP2_FLAG_NONE.rawValue), stream, bytes)
+    }
+
+    /// Returns the right to a window for 1 Gbit/s at this distance, or to a smaller one if `budget`
+    /// is short. For example, that is 1 MiB up to a round trip of 4 ms, and 16 MiB from 67 ms.
+    package static func wideWindow(roundTrip: TimeAmount, in budget: MemoryBudget)
+        -> MemoryBudget.WideWindow?
+    {
+        // Twice the bytes in flight, because libnghttp2 extends a window when half of it is used.
+        let wanted = min(max(roundTrip.nanoseconds / 4, Int64(window)), Int64(distantWindow))
+        return MemoryBudget.WideWindow(Int(window)...Int(wanted), in: budget)
     }
 }

@@ -1,4 +1,4 @@
-//  The event loops of the process, which serve all connections of clients and peers.
+//  The threads that serve connections.
 
 package import NIOCore
 package import NIOPosix
@@ -24,9 +24,15 @@ package final class EventLoops: Sendable {
 
     /// Starts `count` threads (at least one).
     package init(count: Int) {
-        group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, count))
+        group = MultiThreadedEventLoopGroup(
+            numberOfThreads: max(1, count), metricsDelegate: TurnQueue.PollObserver())
         all = Array(group.makeIterator())
-        for loop in all { loop.execute { CrashReport.prepareThread() } }
+        for loop in all {
+            loop.execute {
+                CrashReport.prepareThread()
+                TurnQueue.install(on: loop)
+            }
+        }
     }
 
     /// Returns the next event loop, in round-robin order.

@@ -9,8 +9,7 @@ import RuntimeCore
 
 /// Another member of the cluster, with all connections to it. Callable from any thread.
 ///
-/// The connections that this member opens run on the peer's event loop (`context.loop`). Each
-/// connection that the peer opens runs on the loop that serves it. This class only chooses the
+/// The connections run on the transport's event loop (`context.loop`). This class only chooses the
 /// connection for each message.
 final class Peer: Sendable {
     enum Role {

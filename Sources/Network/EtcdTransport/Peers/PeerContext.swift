@@ -14,8 +14,7 @@ struct PeerContext: Sendable {
     let identity: PeerIdentity
     let members: MemberDirectory
     let client: HTTPClient
-    /// The loop of all connections that this member opens to the peer; streams that the peer has
-    /// opened live on their own loops.
+    /// The event loop of the transport.
     let loop: any EventLoop
     let clock: any Clock
     let delegate: any PeerTransportDelegate

@@ -42,7 +42,9 @@ final class PeerProbe {
         task = nil
     }
 
-    private func probe() {
+    /// Sends one probe. If that has to open a connection, its time includes the handshakes, so a
+    /// second probe measures the round trip.
+    func probe(isSecond: Bool = false) {
         let request = HTTPClientRequest(origin: urls.current, target: "/raft/probing")
         let start = context.clock.monotonic()
         let bound = NIOLoopBound(self, eventLoop: context.loop)
@@ -52,6 +54,7 @@ final class PeerProbe {
         ).whenComplete { result in
             switch result {
             case .success(let response) where response.status == 200:
+                if response.hasDialled, !isSecond { return bound.value.probe(isSecond: true) }
                 bound.value.responded(response.body, start)
             case .success(let response): bound.value.failed("status \(response.status)", start)
             case .failure(let error): bound.value.failed("\(error)", start)

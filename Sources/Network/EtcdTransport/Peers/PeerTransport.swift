@@ -68,7 +68,6 @@ package final class PeerTransport: Sendable {
     private struct State {
         var peers: [MemberID: Peer] = [:]
         var remotes: [MemberID: Peer] = [:]
-        var nextLoop = 0
         var isStopped = false
     }
 
@@ -83,7 +82,8 @@ package final class PeerTransport: Sendable {
     let client: HTTPClient
     /// The members with corrupted data to which a database is being sent for their repair.
     let deliveries = Locked<Set<MemberID>>([])
-    private let loops: [any EventLoop]
+    /// The event loop of all streams, and of the other connections that the transport opens.
+    let loop: any EventLoop
     private let state = Locked(State())
     /// The counters of all peers. They are kept here, so that totals survive when a `Peer` object
     /// is replaced.
@@ -91,10 +91,9 @@ package final class PeerTransport: Sendable {
 
     package init(
         settings: Settings, members: MemberDirectory, client: HTTPClient,
-        loops: [any EventLoop], clock: any Clock, delegate: any PeerTransportDelegate,
+        loop: any EventLoop, clock: any Clock, delegate: any PeerTransportDelegate,
         snapshots: SnapshotTransfers, logger: Logger
     ) {
-        precondition(!loops.isEmpty)
         identity = PeerIdentity(
             localID: settings.localID, clusterID: settings.clusterID,
             localPeerURLs: settings.localPeerURLs, serverVersion: settings.serverVersion,
@@ -104,7 +103,7 @@ package final class PeerTransport: Sendable {
         disagreements = PeerDisagreements(identity: identity, logger: logger)
         self.members = members
         self.client = client
-        self.loops = loops
+        self.loop = loop
         self.clock = clock
         self.delegate = delegate
         self.snapshots = snapshots
@@ -120,7 +119,7 @@ package final class PeerTransport: Sendable {
             if state.isStopped || member.id == identity.localID || state.peers[member.id] != nil {
                 return nil as Peer?
             }
-            state.peers[member.id] = makePeer(member.id, member.peerURLs, .member, &state)
+            state.peers[member.id] = makePeer(member.id, member.peerURLs, .member)
             logger.info(
                 "added remote peer",
                 metadata: [
@@ -176,18 +175,14 @@ package final class PeerTransport: Sendable {
             {
                 return
             }
-            state.remotes[id] = makePeer(id, urls, .remote, &state)
+            state.remotes[id] = makePeer(id, urls, .remote)
             logger.info(
                 "added remote for a member that is not known yet",
                 metadata: ["remote-peer-id": "\(id)", "remote-peer-urls": "\(urls)"])
         }
     }
 
-    private func makePeer(_ id: MemberID, _ urls: [String], _ role: Peer.Role, _ state: inout State)
-        -> Peer
-    {
-        let loop = loops[state.nextLoop % loops.count]
-        state.nextLoop += 1
+    private func makePeer(_ id: MemberID, _ urls: [String], _ role: Peer.Role) -> Peer {
         let counters = counters(of: id)
         return Peer(
             context: PeerContext(

@@ -1,5 +1,6 @@
 //  Many lease keep-alives in one request to the leader (Protocol/peer-and-disk.md 2).
 
+import EtcdHTTPServer
 import EtcdProto
 import NIOCore
 import Protobuf
@@ -17,28 +18,35 @@ struct KeepAliveBatch: ProtobufMessage {
     // Special values that a response has instead of a TTL.
     static let notFound: Int64 = 0
     static let failed: Int64 = -1
-    /// The leader has not finished this keep-alive in time. The sender should retry it in a request
-    /// of its own, so that it does not delay other keep-alives.
+    /// The leader has not finished this keep-alive in time. The sender should retry it in a patient
+    /// batch, so that it does not delay other keep-alives.
     static let unfinished: Int64 = -2
 
     var renewals: [LeaseKeepAliveResponse] = []
+    /// Whether `waitMax` begins with the first result, instead of with the request.
+    var isPatient = false
 
     mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "renewals", &renewals)
+        visitor.field(2, "patient", &isPatient)
     }
 }
 
 /// Collects the results of a batch on the leader, from any thread, and responds once.
 final class KeepAliveBatchResponse: Sendable {
     private let reply: CrossThreadReply
+    private let loop: any EventLoop
+    private let isPatient: Bool
     /// The response so far, and the number of missing results; `nil` once the response is sent.
     private let state: Locked<(batch: KeepAliveBatch, missing: Int)?>
 
-    init(to request: KeepAliveBatch, _ reply: CrossThreadReply) {
+    init(to request: KeepAliveBatch, _ reply: PeerReply) {
         let renewals = request.renewals.map {
             LeaseKeepAliveResponse(id: $0.id, ttl: KeepAliveBatch.unfinished)
         }
-        self.reply = reply
+        self.reply = reply.crossThread
+        loop = reply.responder.eventLoop
+        isPatient = request.isPatient
         state = Locked((KeepAliveBatch(renewals: renewals), renewals.count))
     }
 
@@ -50,37 +58,23 @@ final class KeepAliveBatchResponse: Sendable {
             case .failure(.leaseNotFound): KeepAliveBatch.notFound
             case .failure: KeepAliveBatch.failed
             }
-        let isComplete = state.withLock { state in
+        let (isFirst, isLast) = state.withLock { state in
+            let isFirst = state?.missing == state?.batch.renewals.count
             state?.batch.renewals[place].ttl = ttl
             state?.missing -= 1
-            return state?.missing == 0
+            return (isFirst, state?.missing == 0)
         }
-        if isComplete { send() }
+        if isLast { send() } else if isFirst, isPatient { sendSoon() }
     }
 
-    /// Responds after `delay` with the results so far, unless it has responded by then.
-    func send(after delay: TimeAmount, on loop: any EventLoop) {
-        if state.withLock({ $0 != nil }) { loop.scheduleTask(in: delay) { self.send() } }
+    /// Responds after `KeepAliveBatch.waitMax` with the results so far, unless it has by then.
+    func sendSoon() {
+        guard state.withLock({ $0 != nil }) else { return }
+        loop.scheduleTask(in: KeepAliveBatch.waitMax) { self.send() }
     }
 
     private func send() {
         guard let batch = state.withLock({ $0.take() })?.batch else { return }
         reply.write { $0.protobuf(batch) }
     }
-}
-
-/// The keep-alives that an event loop collects for the next batch, until it has finished reading
-/// its sockets. Use on that loop only.
-final class PendingKeepAlives {
-    typealias KeepAlive = (lease: Int64, promise: EventLoopPromise<Int64>)
-
-    /// How long keep-alives are sent singly to a leader that does not support batches. Batches are
-    /// then tried again, because that member may run another program by then.
-    static let refusalLife = TimeAmount.seconds(60)
-
-    /// The collected keep-alives, by the URLs of the leader.
-    var waiting: [[String]: [KeepAlive]] = [:]
-    /// The last leader that did not support batches, such as one that runs etcd, and until when no
-    /// batch is sent to it.
-    var refusal: (leader: [String], until: NIODeadline)?
 }

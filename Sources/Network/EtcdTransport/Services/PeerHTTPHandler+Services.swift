@@ -64,12 +64,11 @@ extension PeerHTTPHandler {
         guard let batch = try? KeepAliveBatch(decoding: body),
             (1...KeepAliveBatch.countMax).contains(batch.renewals.count)
         else { return reply.bareError(400, "error unmarshalling request") }
-        let loop = reply.responder.eventLoop
-        let response = KeepAliveBatchResponse(to: batch, reply.crossThread)
+        let response = KeepAliveBatchResponse(to: batch, reply)
         for (place, renewal) in batch.renewals.enumerated() {
             services.renewLease(renewal.id) { response.set($0, at: place) }
         }
-        response.send(after: KeepAliveBatch.waitMax, on: loop)
+        if !batch.isPatient { response.sendSoon() }
     }
 
     private func leaseTimes(_ body: ByteBuffer, _ services: any PeerServices, _ reply: PeerReply) {

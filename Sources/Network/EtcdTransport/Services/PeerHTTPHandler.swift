@@ -154,8 +154,9 @@ package struct PeerHTTPHandler: HTTPHandler {
         }
         guard responder.isOpen else { return }
         peer.context.program.store(PeerProgram(head.headers))
-        responder.start(status: 200, headers: reply.headers)
-        peer.attach(kind, responder)
+        responder.moveStream(to: transport.loop, status: 200, headers: reply.headers) {
+            peer.attach(kind, $0)
+        }
     }
 
     /// Returns whether the sender was removed from this cluster and its lineage has the same

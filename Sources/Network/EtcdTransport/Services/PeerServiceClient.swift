@@ -17,38 +17,21 @@ import RuntimeCore
 /// as the timeout of `HTTPClient.execute`. If the leader has changed, the caller must find the new
 /// leader and retry.
 package final class PeerServiceClient: Sendable {
-    private let client: HTTPClient
     private let clusterIDText: String
     private let lineage: @Sendable () -> LineageID
-    /// The request limiter for each event loop of callers. The limiter may belong to another loop,
-    /// which then sends the request.
-    private let limiters: [ObjectIdentifier: NIOLoopBoundBox<RequestLimiter>]
-    private let batches: [ObjectIdentifier: NIOLoopBoundBox<PendingKeepAlives>]
+    private let forwarder: NIOLoopBoundBox<KeepAliveForwarder>
 
     /// - Parameters:
     ///   - lineage: returns this member's lineage. Hashes from another lineage are rejected.
-    ///   - loops: the loops of the callers. Only the first few loops send requests, so that more
-    ///     loops do not mean more concurrent requests or more idle connections.
+    ///   - loop: sends the requests of all callers, so that they share connections and limits.
     package init(
         client: HTTPClient, clusterID: UInt64,
-        lineage: @escaping @Sendable () -> LineageID = { .unknown }, loops: [any EventLoop]
+        lineage: @escaping @Sendable () -> LineageID = { .unknown }, loop: any EventLoop
     ) {
         self.lineage = lineage
-        self.client = client
         clusterIDText = String(clusterID, radix: 16)
-        let senders = loops.prefix(RequestLimiter.loopsMax)
-        let shares = senders.map { loop in
-            NIOLoopBoundBox.makeBoxSendingValue(
-                RequestLimiter(loop: loop, loopCount: senders.count), eventLoop: loop)
-        }
-        limiters = Dictionary(
-            loops.enumerated().map { (ObjectIdentifier($1), shares[$0 % shares.count]) },
-            uniquingKeysWith: { first, _ in first })
-        batches = Dictionary(
-            loops.map {
-                (ObjectIdentifier($0), .makeBoxSendingValue(PendingKeepAlives(), eventLoop: $0))
-            },
-            uniquingKeysWith: { first, _ in first })
+        forwarder = .makeBoxSendingValue(
+            KeepAliveForwarder(sender: ServiceSender(client: client, loop: loop)), eventLoop: loop)
     }
 
     // MARK: Requests
@@ -56,80 +39,17 @@ package final class PeerServiceClient: Sendable {
     /// Sends a keep-alive for a lease. Returns its new TTL in seconds.
     ///
     /// - Parameter patience: the time limit of each HTTP request, without the time that it waits in
-    ///   the limiter's queue.
+    ///   a queue. Requests without it may be slow, and never delay those with it.
     package func keepAlive(
         _ lease: Int64, at urls: [String], on loop: any EventLoop, timeout: TimeAmount,
         patience: TimeAmount? = nil
     ) -> EventLoopFuture<Int64> {
-        var query = PeerServiceRequest(
-            "POST", "/leases", "application/protobuf", body: LeaseKeepAliveRequest(id: lease))
-        query.patience = patience
-        return send(query, at: urls, on: loop, timeout: timeout) {
-            (response) throws(PeerServiceError) in
-            let message: LeaseKeepAliveResponse = try PeerServiceResponse.lease(response)
-            guard message.id == lease else { throw .failed("lease: renew id mismatch") }
-            return message.ttl
-        }
-    }
-
-    /// Like `keepAlive`, but shares one request with the other keep-alives of the current event
-    /// loop iteration. Call it on `loop`.
-    package func keepAliveInBatch(
-        _ lease: Int64, at urls: [String], on loop: any EventLoop, timeout: TimeAmount,
-        patience: TimeAmount
-    ) -> EventLoopFuture<Int64> {
-        guard let pending = batches[ObjectIdentifier(loop)]?.value,
-            pending.refusal.map({ $0.leader != urls || $0.until < loop.now }) ?? true
-        else { return keepAlive(lease, at: urls, on: loop, timeout: timeout, patience: patience) }
-        if pending.waiting[urls] == nil {
-            loop.assumeIsolated().execute {
-                self.sendBatch(
-                    of: pending, at: urls, on: loop, timeout: timeout, patience: patience)
-            }
-        }
         let promise = loop.makePromise(of: Int64.self)
-        pending.waiting[urls, default: []].append((lease, promise))
-        if pending.waiting[urls]?.count == KeepAliveBatch.countMax {
-            sendBatch(of: pending, at: urls, on: loop, timeout: timeout, patience: patience)
-        }
+        let keepAlive = KeepAliveForwarder.KeepAlive(
+            lease: lease, leader: urls, deadline: .now() + timeout, patience: patience,
+            promise: promise)
+        forwarder.eventLoop.execute { self.forwarder.value.forward(keepAlive) }
         return promise.futureResult
-    }
-
-    private func sendBatch(
-        of pending: PendingKeepAlives, at urls: [String], on loop: any EventLoop,
-        timeout: TimeAmount,
-        patience: TimeAmount
-    ) {
-        guard let renewals = pending.waiting.removeValue(forKey: urls) else { return }
-        func sendSingly(_ renewal: PendingKeepAlives.KeepAlive) {
-            keepAlive(renewal.lease, at: urls, on: loop, timeout: timeout, patience: patience)
-                .cascade(to: renewal.promise)
-        }
-        if renewals.count == 1 { return sendSingly(renewals[0]) }
-        let batch = KeepAliveBatch(renewals: renewals.map { LeaseKeepAliveResponse(id: $0.lease) })
-        var query = PeerServiceRequest(
-            "POST", "/leases/renewals", "application/protobuf", body: batch)
-        query.patience = patience
-        send(query, at: urls, on: loop, timeout: timeout) { response -> KeepAliveBatch? in
-            try? PeerServiceResponse.lease(response) as KeepAliveBatch
-        }.assumeIsolated().whenComplete { result in
-            switch result {
-            case .failure(let error): for renewal in renewals { renewal.promise.fail(error) }
-            case .success(let response?) where response.renewals.map(\.id) == renewals.map(\.lease):
-                for (renewal, outcome) in zip(renewals, response.renewals) {
-                    switch outcome.ttl {
-                    case 1...: renewal.promise.succeed(outcome.ttl)
-                    case KeepAliveBatch.notFound:
-                        renewal.promise.fail(PeerServiceError.leaseNotFound)
-                    case KeepAliveBatch.unfinished: sendSingly(renewal)
-                    default: renewal.promise.fail(PeerServiceError.notPrimary)
-                    }
-                }
-            case .success:
-                pending.refusal = (urls, loop.now + PendingKeepAlives.refusalLife)
-                for renewal in renewals { sendSingly(renewal) }
-            }
-        }
     }
 
     /// Returns the remaining time of a lease, and its keys if requested.
@@ -231,124 +151,16 @@ package final class PeerServiceClient: Sendable {
         @Sendable (HTTPClientResponse) throws(PeerServiceError) -> Value
 
     private func send<Value: Sendable>(
-        _ query: PeerServiceRequest, at urls: [String], on callersLoop: any EventLoop,
+        _ query: PeerServiceRequest, at urls: [String], on loop: any EventLoop,
         timeout: TimeAmount, _ read: @escaping Reader<Value>
     ) -> EventLoopFuture<Value> {
-        let limiter = limiters[ObjectIdentifier(callersLoop)]
-        let loop = limiter?.eventLoop ?? callersLoop
-        let promise = loop.makePromise(of: Value.self)
+        let promise = loop.makePromise(of: HTTPClientResponse.self)
         let deadline = NIODeadline.now() + timeout
-        let begin: @Sendable () -> Void = {
-            let attempt = ServiceAttempts(
-                query: query, urls: urls, deadline: deadline, client: self.client,
-                loop: loop, read: read, promise: promise)
-            guard let limiter = limiter?.value else { return attempt.run() }
-            let isTaken = limiter.enter(for: urls) {
-                promise.futureResult.assumeIsolated().whenComplete { _ in limiter.leave(for: urls) }
-                attempt.run()
-            }
-            if !isTaken {
-                promise.fail(PeerServiceError.failed("too many requests to one member"))
+        forwarder.eventLoop.execute {
+            self.forwarder.value.sender.send(query, to: urls, deadline: deadline) {
+                promise.completeWith($0.mapError { $0 })
             }
         }
-        if loop.inEventLoop {
-            begin()
-        } else {
-            loop.execute(begin)
-        }
-        return promise.futureResult.hop(to: callersLoop)
-    }
-}
-
-/// A request without its address.
-struct PeerServiceRequest: Sendable {
-    let method: String
-    let target: String
-    var headers: HTTPHeaders = [:]
-    var body = ByteBuffer()
-    var isRepeatable = true
-    /// The time limit for each URL; `nil` if each may use its whole share of the timeout.
-    var patience: TimeAmount?
-    let maximumResponse: Int
-
-    init(_ method: String, _ target: String) {
-        self.method = method
-        self.target = target
-        maximumResponse = 1 << 20
-    }
-
-    init(
-        _ method: String, _ target: String, _ type: String, body message: some ProtobufMessage,
-        maximumResponse: Int = 64 << 10
-    ) {
-        self.method = method
-        self.target = target
-        self.maximumResponse = maximumResponse
-        headers = ["Content-Type": type]
-        var bytes: [UInt8] = []
-        message.encode(into: &bytes)
-        body = ByteBuffer(bytes: bytes)
-    }
-
-    func request(to origin: String) -> HTTPClientRequest {
-        HTTPClientRequest(
-            method: method, origin: origin, target: target, headers: headers, body: body,
-            isRepeatable: isRepeatable)
-    }
-}
-
-/// One request that tries the URLs of a member in turn. Use on its event loop only.
-private final class ServiceAttempts<Value: Sendable> {
-    private let query: PeerServiceRequest
-    private var urls: ArraySlice<String>
-    private let deadline: NIODeadline
-    private let client: HTTPClient
-    private let loop: any EventLoop
-    private let read: @Sendable (HTTPClientResponse) throws(PeerServiceError) -> Value
-    private let promise: EventLoopPromise<Value>
-    private var failure = PeerServiceError.unreachable("no address is known")
-
-    init(
-        query: PeerServiceRequest, urls: [String], deadline: NIODeadline, client: HTTPClient,
-        loop: any EventLoop,
-        read: @escaping @Sendable (HTTPClientResponse) throws(PeerServiceError) -> Value,
-        promise: EventLoopPromise<Value>
-    ) {
-        self.query = query
-        self.urls = urls[...]
-        self.deadline = deadline
-        self.client = client
-        self.loop = loop
-        self.read = read
-        self.promise = promise
-    }
-
-    func run() {
-        let left = deadline - .now()
-        guard left > .nanoseconds(0) else { return promise.fail(PeerServiceError.timeout) }
-        guard let url = urls.first else { return promise.fail(failure) }
-        // An unresponsive address must not use up the time of the others.
-        let share = TimeAmount.nanoseconds(left.nanoseconds / Int64(urls.count))
-        urls.removeFirst()
-        client.execute(
-            query.request(to: url), on: loop, timeout: min(share, query.patience ?? share),
-            maximumBody: query.maximumResponse
-        ).assumeIsolated().whenComplete { result in
-            switch result {
-            case .success(let response): self.responded(response)
-            case .failure(let error):
-                let isTimeout = (error as? HTTPClientError)?.kind == .timeout
-                self.failure = isTimeout ? .timeout : .unreachable("\(error)")
-                self.run()
-            }
-        }
-    }
-
-    private func responded(_ response: HTTPClientResponse) {
-        do throws(PeerServiceError) {
-            promise.succeed(try read(response))
-        } catch {
-            promise.fail(error)
-        }
+        return promise.futureResult.flatMapThrowing { try read($0) }
     }
 }

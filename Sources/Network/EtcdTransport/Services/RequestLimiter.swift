@@ -1,66 +1,72 @@
-//  Limits the concurrent service requests to each member.
+//  Limits the concurrent service requests to each member, and so the connections to it.
 
 import NIOCore
-import RuntimeCore
 
-/// Queues the requests of one event loop, with a bounded queue for each member. Use on that loop
-/// only.
+/// Queues service requests. Use on its event loop only.
 ///
-/// Every running request needs a connection. If a member responds quickly, a few connections serve
-/// a burst sooner than dialling many would. So only `promptMax` requests run at first. But running
-/// requests may be slow, far away or on a dead connection, so a request that has waited for
-/// `patience` starts as well, up to `runningMax`.
+/// Every running request needs a connection, and a TLS handshake costs as much as a hundred
+/// requests. A member that has stalled must not be greeted by hundreds of them. So a lane begins
+/// with a few running requests, and gets one more for each `growthInterval` in which requests wait.
 final class RequestLimiter {
-    /// The number of requests to one member that may run without waiting in the queue.
-    static let promptMax = 16
-    /// A request that has waited for this time gets another connection. Shorter waits are usual on
-    /// busy machines, where more connections would only take memory.
-    static let patience = TimeAmount.milliseconds(250)
-    /// The maximum number of running requests of all event loops to one member, whose peer port has
-    /// a limit of connections, too.
-    static let runningMax = 192
-    /// The maximum number of event loops that send requests. With more, each loop's share of
-    /// `runningMax` would be too small for the keep-alives of one client.
-    static let loopsMax = 6
-    /// The maximum length of a queue. It is sized for clients that send lease keep-alives through a
-    /// follower. Beyond it the leader is overloaded, and waiting requests would only time out.
-    static let waitingMax = 4_096
+    static let growthInterval = TimeAmount.milliseconds(25)
+
+    /// Requests that may wait for each other. A slow lane does not delay another one.
+    struct Lane: Hashable {
+        /// The URLs of the member.
+        var member: [String]
+        var path: String
+        /// Whether the requests may be slow, for example because they have timed out before.
+        var isPatient = false
+    }
 
     private final class Queue {
+        /// The number of requests that may run.
+        var window: Int
         var running = 0
-        var waiting = CircularBuffer<(due: NIODeadline, body: () -> Void)>()
+        var waiting = CircularBuffer<() -> Void>()
         var isAdmitting = false
-        var hasTimer = false
+        /// Whether the last request has lost its connection.
+        var isFailing = false
+        /// Set while requests wait.
+        var growth: Scheduled<Void>?
+
+        init(window: Int) { self.window = window }
     }
 
     private let loop: any EventLoop
-    /// The share of this loop in `Self.runningMax`.
-    private let runningMax: Int
-    /// The queues by the URLs of their member. A queue is dropped when it becomes idle.
-    private var queues: [[String]: Queue] = [:]
+    private let windows: ClosedRange<Int>
+    private let waitingMax: Int
+    private var queues: [Lane: Queue] = [:]
 
-    /// - Parameter loopCount: the number of loops that send requests, up to `loopsMax`.
-    init(loop: any EventLoop, loopCount: Int) {
+    /// - Parameters:
+    ///   - running: the initial and the highest limit of the running requests of a lane.
+    ///   - waitingMax: the most waiting requests of a lane.
+    init(loop: any EventLoop, running: ClosedRange<Int>, waitingMax: Int) {
         self.loop = loop
-        runningMax = Self.runningMax / loopCount
+        windows = running
+        self.waitingMax = waitingMax
     }
 
     /// Runs `body` now or when its turn has come. Returns false if the queue is full. Call `leave`
     /// once for every `body` that ran, possibly from within it.
-    func enter(for member: [String], _ body: @escaping () -> Void) -> Bool {
-        let queue = queues[member] ?? Queue()
-        if queue.waiting.count >= Self.waitingMax { return false }
-        queues[member] = queue
-        queue.waiting.append((loop.now + Self.patience, body))
+    func enter(_ lane: Lane, _ body: @escaping () -> Void) -> Bool {
+        let queue = queues[lane] ?? Queue(window: windows.lowerBound)
+        if queue.waiting.count >= waitingMax { return false }
+        queues[lane] = queue
+        queue.waiting.append(body)
         admit(from: queue)
         return true
     }
 
-    /// Frees a slot for the next request to the member.
-    func leave(for member: [String]) {
-        guard let queue = queues[member] else { return }
+    /// Ends a request. The limit falls by one if the lane is idle, or if the request has lost its
+    /// connection. In that case it does not grow again until the member has responded.
+    func leave(_ lane: Lane, hasLostConnection: Bool = false) {
+        guard let queue = queues[lane] else { return }
         queue.running -= 1
-        if queue.running == 0, queue.waiting.isEmpty { queues[member] = nil }
+        queue.isFailing = hasLostConnection
+        let isIdle = queue.running == 0 && queue.waiting.isEmpty
+        if isIdle || hasLostConnection { queue.window = max(windows.lowerBound, queue.window - 1) }
+        if isIdle, queue.window == windows.lowerBound { queues[lane] = nil }
         admit(from: queue)
     }
 
@@ -70,21 +76,18 @@ final class RequestLimiter {
         if queue.isAdmitting { return }
         queue.isAdmitting = true
         defer { queue.isAdmitting = false }
-        while queue.running < runningMax, let next = queue.waiting.first {
-            guard queue.running < Self.promptMax || next.due <= loop.now else {
-                return admit(from: queue, at: next.due)
-            }
-            queue.waiting.removeFirst()
+        while queue.running < queue.window, let body = queue.waiting.popFirst() {
             queue.running += 1
-            next.body()
+            body()
         }
-    }
-
-    private func admit(from queue: Queue, at due: NIODeadline) {
-        if exchange(&queue.hasTimer, with: true) { return }
-        loop.assumeIsolated().scheduleTask(deadline: due) {
-            queue.hasTimer = false
-            self.admit(from: queue)
+        if queue.waiting.isEmpty || queue.isFailing {
+            queue.growth.take()?.cancel()
+        } else if queue.growth == nil, queue.window < windows.upperBound {
+            queue.growth = loop.assumeIsolated().scheduleTask(in: Self.growthInterval) {
+                queue.growth = nil
+                queue.window = min(queue.window + 1, self.windows.upperBound)
+                self.admit(from: queue)
+            }
         }
     }
 }

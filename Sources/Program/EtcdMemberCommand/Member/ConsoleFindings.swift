@@ -24,22 +24,27 @@ struct ConsoleFindings: FindingsSource {
     let peers: any PeerStatusSource
     let metrics: any MetricsSource
     let config: ServerConfig
-    /// The threads that parse the metrics and read the certificates, so that no event loop blocks.
+    /// The threads that render and parse the metrics, and read the certificates.
     let background: NIOThreadPool
 
     func json(on loop: any EventLoop) -> EventLoopFuture<[UInt8]> {
-        let earlier = metrics.metricsText()
+        let earlier = sample(on: loop)
         let read = loop.makeFutureWithTask {
             await MemberQueries(handler: handler, loop: loop).barrier(within: Self.readTimeout)
         }
         return loop.flatScheduleTask(in: .seconds(MemberSurvey.windowSeconds)) {
-            let latest = metrics.metricsText()
-            return peers.conditions(ofAllKnownTo: handler, on: loop).and(read).flatMap {
-                members, hasQuorum in
-                let survey = makeSurvey(members, hasQuorum: hasQuorum, metrics: (earlier, latest))
+            let samples = earlier.and(sample(on: loop))
+            let cluster = peers.conditions(ofAllKnownTo: handler, on: loop).and(read)
+            return cluster.and(samples).flatMap { cluster, samples in
+                let (members, hasQuorum) = cluster
+                let survey = makeSurvey(members, hasQuorum: hasQuorum, metrics: samples)
                 return background.runIfActive(eventLoop: loop) { survey.json() }
             }
         }.futureResult
+    }
+
+    private func sample(on loop: any EventLoop) -> EventLoopFuture<[UInt8]> {
+        background.runIfActive(eventLoop: loop) { metrics.metricsText() }
     }
 
     private func makeSurvey(

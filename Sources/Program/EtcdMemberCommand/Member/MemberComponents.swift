@@ -37,12 +37,13 @@ import RuntimePosix
 struct MemberComponents: Sendable {
     let replica: Replica
     let transport: PeerTransport
-    let loops: EventLoops
+    let loops: MemberLoops
     let queries: ClusterQueries
     let mailboxes: RoleMailboxes
     let threads: MemberThreads
     let handler: RequestHandler
     let procedures: ProcedureRunner
+    let dispatchers: ReplyDispatchers
     let health = HealthService()
     let statistics: TransportStatistics
     let recorder: TimelineRecorder
@@ -62,7 +63,7 @@ struct MemberComponents: Sendable {
     private let routerSettings: HTTPRouter.Settings
 
     init(
-        replica: Replica, transport: PeerTransport, loops: EventLoops,
+        replica: Replica, transport: PeerTransport, loops: MemberLoops,
         client: HTTPClient,
         clock: SystemClock, mailboxes: RoleMailboxes, threads: MemberThreads, audit: MemberAudit?,
         tls: MemberTLS, config: ServerConfig, admission: AdmissionDriver, log: LogSink,
@@ -71,7 +72,7 @@ struct MemberComponents: Sendable {
         self.replica = replica
         self.transport = transport
         self.loops = loops
-        queries = ClusterQueries(client: client, loop: loops.next())
+        queries = ClusterQueries(client: client, loop: loops.peers.next())
         self.clock = clock
         self.mailboxes = mailboxes
         self.threads = threads
@@ -87,14 +88,13 @@ struct MemberComponents: Sendable {
         statistics = TransportStatistics(
             transport: transport, status: replica.status, clock: clock)
         let httpMetrics = HTTPMetrics()
-        let dispatchers = ReplyDispatchers(loops.all)
-        let clientOptions = MemberTLS.optionsForClientPorts(config)
+        dispatchers = ReplyDispatchers(loops.clients.all + loops.peers.all)
         relay = PeerRelay(
-            queries: queries, transport: transport, handler: handler, loops: loops,
-            clientOptions: clientOptions)
+            queries: queries, transport: transport, handler: handler,
+            clientOptions: MemberTLS.optionsForClientPorts(config))
         procedures = ProcedureRunner(
-            handler: handler, dispatchers: dispatchers, queries: queries, transport: transport,
-            loops: loops, clientOptions: clientOptions)
+            handler: handler, dispatcher: dispatchers.dispatcher(of: loops.peers.next()),
+            relay: relay)
         if config.featureGates.contains(.stopGRPCServiceOnDefrag) {
             health.followDefragmentation(of: handler, logger: logger)
         }
@@ -109,7 +109,8 @@ struct MemberComponents: Sendable {
                         $0, intervalNanoseconds: settings.archiveNanoseconds ?? 0, backups: metrics)
                 },
                 directory: DataDirectory(config),
-                replica: replica, transport: transport, handler: handler, loop: loops.next(),
+                replica: replica, transport: transport, handler: handler,
+                loop: loops.clients.next(),
                 clock: clock, logger: logger)
         } else {
             backups = nil
@@ -122,14 +123,15 @@ struct MemberComponents: Sendable {
                 name: settings.serviceName, instance: settings.instanceID,
                 version: ProgramVersion.own)
             traces = try TraceExporter(
-                tracer, service: service, collector: settings.collector.text, loop: loops.next(),
+                tracer, service: service, collector: settings.collector.text,
+                loop: loops.clients.next(),
                 logger: logger)
         } else {
             traces = nil
         }
         timeline = Timeline(path: DataDirectory(config).times, in: PosixFileSystem())
         recorder = TimelineRecorder(
-            timeline, handler: handler, loop: loops.next(), background: threads.background,
+            timeline, handler: handler, loop: loops.clients.next(), background: threads.background,
             logger: logger)
         let limits = RequestLimits(config, now: clock.monotonic())
         let methods = MethodRegistry(
@@ -155,7 +157,7 @@ struct MemberComponents: Sendable {
                 replica, transport, httpMetrics, methods, backups, fileChecks,
                 handshakeCheck, audit: audit?.log, tls: tls, local: admission.local,
                 config: config),
-            httpMetrics: httpMetrics,
+            httpMetrics: httpMetrics, background: threads.responses,
             grpcHandler: GRPCServer(
                 table: methods, dispatchers: dispatchers,
                 settings: GRPCServer.Settings(
@@ -196,13 +198,13 @@ struct MemberComponents: Sendable {
         let peers = PeerHTTPHandler(
             transport: transport, versionJSON: { [handler] in handler.versions.versionJSON() },
             services: ReplicaPeerServices(
-                handler: handler, dispatcher: services.dispatchers.dispatcher(of: loops.next()),
+                handler: handler, dispatcher: procedures.dispatcher,
                 relay: relay))
         return MemberListeners.Handlers(
             peers: AdmissionHandler(admission, next: peers, running: (transport, handler)),
             clients: clients,
             metrics: HTTPRouter(settings: routerSettings, surface: .metrics, services: services),
-            dispatchers: services.dispatchers, budget: replica.v3.reader.budget,
+            dispatchers: dispatchers, budget: replica.v3.reader.budget,
             database: replica.v3.backend)
     }
 
@@ -300,7 +302,7 @@ struct MemberComponents: Sendable {
     /// have closed.
     func shutdown() async {
         queries.client.shutdown()
-        if await threads.shutdown() { try? await loops.shutdown() }
+        if await threads.shutdown() { await loops.shutdown() }
         await audit?.finish()
     }
 }

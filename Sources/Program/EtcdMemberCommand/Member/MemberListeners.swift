@@ -34,11 +34,11 @@ final class MemberListeners: Sendable {
     /// Serves the peer and metrics ports. Clients wait until `open` is called.
     init(
         _ ports: ReservedPorts, clients waiting: WaitingPorts, _ config: ServerConfig,
-        handlers: Handlers, loops: EventLoops,
+        handlers: Handlers, loops: MemberLoops,
         tls: MemberTLS, logger: Logger
     ) async throws {
         dispatchers = handlers.dispatchers
-        let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
+        let shares = ConnectionShares(descriptors: loops.clients.descriptorsLeft)
         var clientSettings = ListenerSettings(clientsOf: config, maxConnections: shares.clients)
         clientSettings.keepsTooManyPages = { [database = handlers.database] in
             database.keepsTooManyPages()
@@ -46,23 +46,21 @@ final class MemberListeners: Sendable {
         var peerSettings = ListenerSettings(maxConnections: shares.peers)
         // Web pages never need the peer port, so it rejects even the origins of `--cors`.
         peerSettings.origins = CORSPolicy(hosts: config.ownHosts)
-        // The connections that this member opens to its peers use the first event loop, too.
-        peerSettings.usesFirstLoop = true
         peers = try await Listeners.open(
-            ports.peers, loops: loops, settings: peerSettings,
+            ports.peers, loops: loops.peers, settings: peerSettings,
             memory: .peers, tls: { tls.forPeers($0) },
             handler: handlers.peers, what: "peer", logger: logger)
         self.waiting = waiting
         try waiting.queueConnections()
         openClients = { [clientSettings] in
             try await Listeners.open(
-                waiting.take(), loops: loops, settings: clientSettings,
+                waiting.take(), loops: loops.clients, settings: clientSettings,
                 memory: .clients(handlers.budget),
                 tls: { tls.forClients($0) },
                 handler: handlers.clients, what: "client", logger: logger)
         }
         metrics = try await Listeners.open(
-            ports.metrics, loops: loops,
+            ports.metrics, loops: loops.clients,
             settings: ListenerSettings(config, maxConnections: shares.metrics),
             memory: .metrics,
             tls: { tls.forMetrics($0) },

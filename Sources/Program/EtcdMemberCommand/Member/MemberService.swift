@@ -134,12 +134,13 @@ final class MemberService: Sendable {
         group.addTask { [self] in await parts.health.followWrites(of: parts.handler, logger: logger)
         }
         group.addTask { [self] in
-            await parts.procedures.dispatchers.endStreams(
+            await parts.dispatchers.endStreams(
                 whileApplyHasStalled: parts.replica.status)
         }
         group.addTask { [self] in await systemd.sendKeepAlives(while: parts.areRolesAlive) }
         group.addTask { [self] in
-            let progress = StartProgress(loop: parts.loops.next(), systemd: systemd, logger: logger)
+            let progress = StartProgress(
+                loop: parts.loops.clients.next(), systemd: systemd, logger: logger)
             await progress.reportCatchingUp(of: parts.replica, parts.admission.local)
         }
         group.addTask { [self] in await logEndOfStart() }

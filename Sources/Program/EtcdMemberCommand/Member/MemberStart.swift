@@ -42,7 +42,7 @@ struct MemberStart: AdmissionHost {
     private let clock: SystemClock
     private let logger: Logger
     private let ports: ReservedPorts
-    private let loops: EventLoops
+    private let loops: MemberLoops
     private let tls: MemberTLS
     private let storage: MemberStorage
     private let tokens: TokenKind
@@ -87,24 +87,24 @@ struct MemberStart: AdmissionHost {
         // As with etcd, peers that connect wait for a response. A proxy in front of the port may
         // give up after refused connections.
         try ports.listenForPeers()
-        let loops = EventLoops(count: EventLoops.suitableCount)
+        let loops = MemberLoops()
         self.loops = loops
         try DirectoryAccess.run(directory, in: files, logger: logger)
         tls = try MemberTLS.open(config, logger: logger)
-        let progress = StartProgress(loop: loops.next(), systemd: systemd, logger: logger)
+        let progress = StartProgress(loop: loops.clients.next(), systemd: systemd, logger: logger)
         storage = MemberStorage(config, progress: progress, logger: logger)
         tokens = try storage.tokens()
         audit = try config.audit.map { settings throws(FileError) in
-            try MemberAudit(settings, loop: loops.next(), clock: clock, logger: logger)
+            try MemberAudit(settings, loop: loops.clients.next(), clock: clock, logger: logger)
         }
         let source =
             config.memberLocalAddress.isEmpty
             ? nil : try SocketAddress(ipAddress: config.memberLocalAddress, port: 0)
-        client = HTTPClient(loops: loops, tls: tls.peer, localAddress: source)
+        client = HTTPClient(loops: loops.all, tls: tls.peer, localAddress: source)
         let queries = ClusterQueries(
             client: HTTPClient(
-                loops: loops, tls: tls.peer, idleConnectionsMax: 0, localAddress: source),
-            loop: loops.next())
+                loops: loops.peers, tls: tls.peer, idleConnectionsMax: 0, localAddress: source),
+            loop: loops.peers.next())
         admission = AdmissionDriver(
             config, queries: queries, clients: WaitingPorts(ports.clients), systemd: systemd,
             logger: logger)
@@ -119,7 +119,7 @@ struct MemberStart: AdmissionHost {
         let keepAlives = Task { await systemd.sendKeepAlives { local.state != .member } }
         let extensions = Task { await systemd.extendStart { local.isRepairing } }
         defer { for task in [keepAlives, extensions] { task.cancel() } }
-        await admission.serveLocalSockets(on: loops)
+        await admission.serveLocalSockets(on: loops.clients)
         do {
             guard case .stop(let reason) = try await admission.start(on: &self) else { return }
             if case .failed(let error) = reason { throw error }
@@ -134,15 +134,15 @@ struct MemberStart: AdmissionHost {
 
     mutating func listen(peers: any HTTPHandler, metrics: any HTTPHandler) async throws {
         guard earlyListeners.isEmpty, opened == nil else { return }
-        let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
+        let shares = ConnectionShares(descriptors: loops.clients.descriptorsLeft)
         earlyListeners = [
             try await Listeners.open(
-                try ports.peers.map { try $0.duplicate() }, loops: loops,
+                try ports.peers.map { try $0.duplicate() }, loops: loops.peers,
                 settings: ListenerSettings(maxConnections: shares.peers),
                 memory: .peers, tls: { [tls] in tls.forPeers($0) },
                 handler: peers, what: "early peer", logger: logger),
             try await Listeners.open(
-                try ports.metrics.map { try $0.duplicate() }, loops: loops,
+                try ports.metrics.map { try $0.duplicate() }, loops: loops.clients,
                 settings: ListenerSettings(config, maxConnections: shares.metrics),
                 memory: .metrics, tls: { [tls] in tls.forMetrics($0) },
                 handler: metrics, what: "probe", logger: logger),
@@ -199,7 +199,7 @@ struct MemberStart: AdmissionHost {
                 v2Keys: {
                     V2KeysCopy(lastChange: v2State.lastChange, isCurrent: v2State.isCurrent)
                 }, lineage: { [v3 = member.v3] in v3.lineageID }),
-            members: replica.members, client: client, loops: loops.all, clock: clock,
+            members: replica.members, client: client, loop: loops.raft.next(), clock: clock,
             delegate: PeerInbox(mailboxes: mailboxes, removed: onRemoval),
             snapshots: SnapshotTransfers(
                 files: SnapshotDirectory(

@@ -21,7 +21,7 @@ struct MemberThreads: Sendable {
     /// Runs scans of the whole database, and defragmentation.
     let scans = ThreadPool(name: "scans", threadsMax: 1)
     let reads = ThreadPool(name: "reads", threadsMax: computingThreadsMax)
-    /// Encodes long responses. It is separate from `reads`, whose work may take seconds.
+    /// Encodes long responses and metrics, apart from `reads`, whose work may take seconds.
     let responses = ThreadPool(name: "responses", threadsMax: computingThreadsMax)
     /// Runs reads that must wait for the disk. They use little CPU, so it has at least 16 threads.
     let coldReads = ThreadPool(name: "coldReads", threadsMax: max(16, computingThreadsMax))

@@ -1,37 +1,26 @@
 //  Runs the procedures of a member from its tasks.
 
-import EtcdNet
 import EtcdPeerServices
 import EtcdRequestDispatch
 import EtcdRequests
-import EtcdTLS
-import EtcdTransport
 import NIOCore
 import RuntimeCore
 
 /// Lets an async task run a `CoordinatedProcedure`, such as a hash comparison, on an event loop.
 struct ProcedureRunner: Sendable {
     let handler: RequestHandler
-    let dispatchers: ReplyDispatchers
-    let queries: ClusterQueries
-    let transport: PeerTransport
-    let loops: EventLoops
-    let clientOptions: TLSOptions
+    let dispatcher: ReplyDispatcher
+    let relay: PeerRelay
 
-    /// Runs a procedure on an event loop. Returns its outcome, or `nil` as soon as the calling task
-    /// is cancelled.
+    /// Runs a procedure on the dispatcher's event loop. Returns its outcome, or `nil` as soon as
+    /// the calling task is cancelled.
     ///
     /// - Parameter terms: yields when a term starts.
     @discardableResult
     func run<Body: CoordinatedProcedure>(_ procedure: Body, terms: AsyncStream<Void>? = nil) async
         -> Body.Outcome?
     {
-        let loop = loops.next()
-        let dispatcher = dispatchers.dispatcher(of: loop)
-        // Use a separate relay, so that its queries do not wait behind forwarded keep-alives.
-        let relay = PeerRelay(
-            queries: queries, transport: transport, handler: handler, loops: loops,
-            clientOptions: clientOptions)
+        let loop = dispatcher.eventLoop
         let (outcomes, outcome) = AsyncStream.makeStream(of: Body.Outcome.self)
         let driver = NIOLoopBoundBox.makeEmptyBox(
             valueType: ProcedureDriver<Body>.self, eventLoop: loop)

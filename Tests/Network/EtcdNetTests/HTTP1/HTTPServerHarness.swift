@@ -90,6 +90,9 @@ struct ScriptedHandler: HTTPHandler {
         case "/stream", "/ignore-stream":
             responder.start(status: 200, headers: ["Content-Type": "text/plain"])
             script.owed.append(responder)
+        case "/costly":
+            (responder.eventLoop as? EmbeddedEventLoop)?.advanceTime(by: TurnQueue.turnTime)
+            responder.respond(status: 200, headers: [:], body: body)
         case "/echo":
             responder.respond(status: 200, headers: [:], body: body)
         case "/host":

@@ -84,15 +84,18 @@ final class CallClient {
     private var session: HTTP2Session?
 
     /// - Parameter info: of a connection after its TLS handshake.
-    init(settings: ListenerSettings = ListenerSettings(), info: ConnectionInfo? = nil) throws {
+    init(
+        settings: ListenerSettings = ListenerSettings(), info: ConnectionInfo? = nil,
+        roundTrip: TimeAmount = .zero
+    ) throws {
         let handler = ScriptedCalls(script: NIOLoopBound(script, eventLoop: channel.eventLoop))
         loop = ListenerLoop(eventLoop: channel.eventLoop, settings: settings)
         try channel.pipeline.syncOperations.addHandler(
             ProtocolDetector(loop: loop, handler: handler, info: info))
         try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
-        try send(
-            HTTP2Wire.preface + HTTP2Wire.settings()
-                + HTTP2Wire.frame(type: 4, flags: 1, stream: 0, []))
+        try send(HTTP2Wire.preface + HTTP2Wire.settings())
+        channel.embeddedEventLoop.advanceTime(by: roundTrip)
+        try send(HTTP2Wire.frame(type: 4, flags: 1, stream: 0, []))
         _ = try responses()
         session = try channel.pipeline.syncOperations.handler(type: HTTP2Session.self)
     }

@@ -1,5 +1,6 @@
 //  A connection with much input or output yields to the other connections of its event loop.
 
+import EtcdNet
 import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
@@ -60,7 +61,7 @@ private final class BusyConnection: ServerConnection {
 
     func flush() {
         flushes += 1
-        if flushes < 10 { loop.flushAfterPolling(self) }
+        if flushes < 10 { loop.turns.append(flush) }
     }
 
     func drain() {}
@@ -84,7 +85,7 @@ struct HTTP2WorkBudgetTests {
     private func expectYields(forBytes count: Int) throws {
         let first = try client.channel.bytesSentNow()
         #expect((HTTP2Limits.writtenBytes..<3 * HTTP2Limits.writtenBytes).contains(first.count))
-        eventLoop.advanceTime(by: HTTP2Limits.yieldDelay)
+        eventLoop.advanceTime(by: TurnQueue.delay)
         let frames = HTTP2Wire.frames(first + (try client.channel.sentBytes()))
         #expect(frames.filter { $0.type == 0 }.map(\.payload.count).reduce(0, +) == count)
     }

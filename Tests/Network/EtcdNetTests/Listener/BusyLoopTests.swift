@@ -1,23 +1,15 @@
 //  An event loop must go on reading its sockets, however many timers and connections it has.
 
+import Glibc
 import NIOCore
 import NIOEmbedded
+import NIOPosix
+import RuntimeCore
 import TestSupport
 import Testing
 
 @testable import EtcdHTTPServer
 @testable import EtcdNet
-
-private final class FlushedConnection: ServerConnection {
-    typealias InboundIn = ByteBuffer
-
-    var flushes = 0
-
-    func flush() { flushes += 1 }
-    func drain() {}
-    func closeNow() {}
-    func connectionLost() {}
-}
 
 /// NIO reads its sockets when no task is due, which is when `run` of an embedded loop returns.
 @Suite("Busy event loops", .oneAtATime)
@@ -70,17 +62,91 @@ struct BusyLoopTests {
         #expect(queue.storedCount == 0)
     }
 
-    @Test("output for many connections leaves time for the sockets")
-    func manyFlushes() {
-        let eventLoop = EmbeddedEventLoop()
-        let loop = ListenerLoop(eventLoop: eventLoop, settings: ListenerSettings())
-        let connections = (0...2 * ListenerLoop.flushesMax).map { _ in FlushedConnection() }
-        for connection in connections { loop.flushLater(connection) }
-        eventLoop.run()
-        #expect(connections.firstIndex { $0.flushes == 0 } == ListenerLoop.flushesMax)
-        let late = FlushedConnection()
-        loop.flushLater(late)
-        eventLoop.advanceTime(by: .milliseconds(1))
-        #expect((connections + [late]).allSatisfy { $0.flushes == 1 })
+    @Test(
+        "pipelined requests take turns, and all are served after a half-close",
+        arguments: [
+            "GET /costly HTTP/1.1\r\nHost: a\r\n\r\n",
+            "POST /costly HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx",
+        ])
+    func pipelining(request: String) throws {
+        let client = try ServedConnection()
+        try client.send(String(repeating: request, count: 10))
+        #expect(client.script.seen.count == 1)
+        client.endInput()
+        for count in 2...10 {
+            #expect(client.isOpen)
+            client.channel.embeddedEventLoop.advanceTime(by: TurnQueue.delay)
+            client.channel.embeddedEventLoop.run()
+            #expect(client.script.seen.count == count)
+        }
+        #expect(try client.received().ranges(of: "200 OK").count == 10)
+        #expect(!client.isOpen)
+    }
+
+    @Test("a round serves connections and handshakes alike, and begun handshakes first")
+    func rounds() {
+        let loop = EmbeddedEventLoop()
+        let queue = TurnQueue.of(loop)
+        var done: [String] = []
+        func work(_ name: String) -> TurnQueue.Turn {
+            {
+                done.append(name)
+                loop.advanceTime(by: TurnQueue.turnTime)
+            }
+        }
+        for name in ["first", "new"] { queue.runHandshake(hasBegun: false, work(name)) }
+        queue.runHandshake(hasBegun: true, work("begun"))
+        for name in ["a", "b", "c"] { queue.append(work(name)) }
+        for round in [["first"], ["a", "begun"], ["b", "new"], ["c"]] {
+            loop.run()
+            #expect(exchange(&done, with: []) == round)
+            loop.advanceTime(by: TurnQueue.delay)
+        }
+    }
+
+    @Test("a real event loop serves its sockets, although each turn queues slow tasks")
+    func endlessTurns() async throws {
+        let loops = EventLoops(count: 1)
+        let loop = loops.next()
+        let listener = try await Listener.bind(
+            .tcp(host: "127.0.0.1", port: 0), loops: loops, maxConnections: 1
+        ) {
+            $0.close(promise: nil)
+        }
+        let isDone = Locked(false)
+        @Sendable func turn() {
+            // This task follows the one that sets the timer, and outlasts its delay.
+            loop.execute { loop.execute { usleep(1_000) } }
+            if !isDone.withLock({ $0 }) { TurnQueue.of(loop).append(turn) }
+        }
+        try await loop.submit(turn).get()
+        let client = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            .connect(host: "127.0.0.1", port: listener.port ?? 0).get()
+        try await waitUntil { !client.isActive }
+        isDone.withLock { $0 = true }
+        await listener.drain(graceMilliseconds: 0)
+        try await loops.shutdown()
+    }
+
+    @Test(
+        "a full listener closes connections that only wait for a stranger",
+        arguments: [
+            ("", true), ("GET / HT", true), ("GET / HTTP/1.1\r\nHost: a\r\n\r\n", true),
+            ("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nx", true),
+            ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", true),
+            ("GET /later HTTP/1.1\r\nHost: a\r\n\r\n", false),
+            ("GET /stream HTTP/1.1\r\nHost: a\r\n\r\n", false),
+            ("PUT /sink HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\nx", false),
+        ])
+    func fullListener(input: String, isIdle: Bool) throws {
+        var settings = ListenerSettings()
+        settings.closesIdleWhenFull = true
+        let client = try ServedConnection(settings: settings)
+        try client.send(input)
+        client.loop.makeRoom()
+        #expect(client.isOpen)
+        client.channel.embeddedEventLoop.advanceTime(by: ConnectionLimiter.roomInterval)
+        client.loop.makeRoom()
+        #expect(client.isOpen != isIdle)
     }
 }

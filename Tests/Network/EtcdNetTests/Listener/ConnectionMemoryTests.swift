@@ -61,6 +61,20 @@ struct ConnectionMemoryTests {
         #expect(budget.usedBytes == 0)
     }
 
+    @Test(
+        "a distant client gets a wider window, as far as the budget allows",
+        arguments: [
+            (20, 1 << 30, 5_000_000), (150, 1 << 30, 16 << 20), (150, 128 << 20, 4 << 20),
+        ])
+    func distantUpload(milliseconds: Int, limit: Int, window: Int) throws {
+        var settings = settings
+        settings.budget = MemoryBudget(limit: limit)
+        let client = try CallClient(
+            settings: settings, roundTrip: .milliseconds(Int64(milliseconds)))
+        try beginUpload(client, stream: 1)
+        #expect(try windows(client) == ["stream 1", "all \(window)"])
+    }
+
     @Test("other traffic of a connection does not keep the memory of its stalled uploads")
     func stalledUploads() throws {
         let client = try CallClient(settings: settings)

@@ -341,9 +341,9 @@ struct TLSHandshakeTests {
         let shared = SharedConnections(count: 1, loops: loops)
         let counts = try await loops.all[0].submit {
             var calls = 0
-            let limiter = ConnectionLimiter(maxConnections: 2, shared: shared, balancer: nil) {
-                calls += 1
-            }
+            let limiter = ConnectionLimiter(
+                maxConnections: 2, shared: shared, balancer: ConnectionBalancer(loops),
+                makeRoom: { calls += 1 }, isBusy: { false })
             let listener = EmbeddedChannel(handler: limiter)
             let accepted = (0..<3).map { _ in EmbeddedChannel(loop: listener.embeddedEventLoop) }
             defer { for channel in accepted + [listener] { _ = try? channel.finish() } }

@@ -1,0 +1,69 @@
+//  Lets the steps of a TLS handshake wait for their turn. Each may take milliseconds, and any
+//  stranger can cause thousands of them.
+
+import EtcdNet
+import NIOCore
+import Synchronization
+
+/// The handler in front of the TLS handler, until the handshake has ended. It passes input on when
+/// the event loop's `TurnQueue` allows it. Use on that loop only.
+final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
+    typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
+    typealias OutboundIn = ByteBuffer
+
+    private let loop: ListenerLoop
+    private var context: ChannelHandlerContext?
+    /// The input that waits for its turn, and the events that wait behind it.
+    private var input: ByteBuffer?
+    private var holdsReadComplete = false
+    private var holdsInputClosed = false
+    private var holdsRead = false
+    private var hasBegun = false
+    /// Set by `TLSHandshake` during the last step.
+    var isComplete = false
+
+    init(loop: ListenerLoop) { self.loop = loop }
+
+    var isWaiting: Bool { input != nil }
+
+    func handlerAdded(context: ChannelHandlerContext) { self.context = context }
+    func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if isComplete { return context.fireChannelRead(data) }
+        let wasWaiting = isWaiting
+        input.setOrWriteImmutableBuffer(unwrapInboundIn(data))
+        if wasWaiting { return }
+        loop.shared.waitingHandshakes.add(1, ordering: .sequentiallyConsistent)
+        loop.turns.runHandshake(hasBegun: hasBegun, step)
+    }
+
+    func channelReadComplete(context: ChannelHandlerContext) {
+        if isWaiting { holdsReadComplete = true } else { context.fireChannelReadComplete() }
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if isWaiting, event as? ChannelEvent == .inputClosed {
+            holdsInputClosed = true
+        } else {
+            context.fireUserInboundEventTriggered(event)
+        }
+    }
+
+    func read(context: ChannelHandlerContext) {
+        if isWaiting { holdsRead = true } else { context.read() }
+    }
+
+    private func step() {
+        loop.shared.waitingHandshakes.subtract(1, ordering: .sequentiallyConsistent)
+        guard let input = input.take(), let context, context.channel.isActive else { return }
+        // A client that has given up before the first step cannot finish, so it gets no signature.
+        if hasBegun || !holdsInputClosed { context.fireChannelRead(wrapInboundOut(input)) }
+        hasBegun = true
+        if exchange(&holdsReadComplete, with: false) { context.fireChannelReadComplete() }
+        if holdsInputClosed { context.fireUserInboundEventTriggered(ChannelEvent.inputClosed) }
+        if exchange(&holdsRead, with: false) { context.read() }
+        if isComplete { context.pipeline.syncOperations.removeHandler(self, promise: nil) }
+    }
+}

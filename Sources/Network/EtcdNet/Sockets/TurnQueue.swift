@@ -1,0 +1,120 @@
+//  Shares an event loop between connections that have much work and those that have little.
+
+package import NIOCore
+import NIOPosix
+
+/// The work that waits for a turn on one event loop. Use on that loop only.
+///
+/// The queue runs in short rounds, and the event loop reads its sockets between two of them. So a
+/// keep-alive waits for one round, even if 400 connections and 2 000 TLS handshakes are queued.
+package final class TurnQueue {
+    package typealias Turn = () -> Void
+
+    /// The time after which a connection should queue the rest of its work.
+    package static let turnTime = TimeAmount.microseconds(500)
+    /// The delay of a round. NIO reads its sockets only when no task is due. Reading takes about as
+    /// long as this delay, so no time is lost.
+    package static let delay = TimeAmount.microseconds(5)
+    /// The most time for the connections of one round, and again for its handshakes.
+    private static let shareMax = TimeAmount.milliseconds(10)
+
+    private static let current = ThreadSpecificVariable<NIOLoopBoundBox<TurnQueue>>()
+
+    /// Tells the queue of each event loop when that loop is about to read its sockets.
+    struct PollObserver: NIOEventLoopMetricsDelegate {
+        func processedTick(info: NIOEventLoopTickInfo) {
+            current.currentValue?.value.awaitsPoll = false
+        }
+    }
+
+    private let eventLoop: any EventLoop
+    private let isObserved: Bool
+    private var connections = CircularBuffer<Turn>()
+    private var begunHandshakes = CircularBuffer<Turn>()
+    private var newHandshakes = CircularBuffer<Turn>()
+    /// The time of the handshakes that have run without waiting since the last round.
+    private var handshakeTime = TimeAmount.zero
+    private var hasRound = false
+    private var awaitsPoll = false
+
+    private init(eventLoop: any EventLoop, isObserved: Bool) {
+        self.eventLoop = eventLoop
+        self.isObserved = isObserved
+    }
+
+    /// Creates the queue of the calling event loop, whose group must have a `PollObserver`.
+    static func install(on eventLoop: any EventLoop) {
+        let queue = TurnQueue(eventLoop: eventLoop, isObserved: true)
+        current.currentValue = NIOLoopBoundBox(queue, eventLoop: eventLoop)
+    }
+
+    /// Returns the queue that all listeners on the calling event loop share. A loop that is not one
+    /// of `EventLoops` gets a new queue.
+    package static func of(_ eventLoop: any EventLoop) -> TurnQueue {
+        if let shared = current.currentValue, shared.eventLoop === eventLoop { return shared.value }
+        return TurnQueue(eventLoop: eventLoop, isObserved: false)
+    }
+
+    /// Queues the next turn of a connection.
+    package func append(_ turn: @escaping Turn) {
+        connections.append(turn)
+        scheduleRound()
+    }
+
+    /// Runs one step of a TLS handshake: at once, or later if handshakes have used up their time.
+    ///
+    /// - Parameter hasBegun: whether the handshake has had a step. Those go first, so that an
+    ///   overloaded server finishes handshakes before their clients give up.
+    package func runHandshake(hasBegun: Bool, _ step: @escaping Turn) {
+        if begunHandshakes.isEmpty, newHandshakes.isEmpty, handshakeTime < Self.turnTime {
+            let start = eventLoop.now
+            step()
+            handshakeTime += eventLoop.now - start
+            if handshakeTime < Self.turnTime { return }
+        } else if hasBegun {
+            begunHandshakes.append(step)
+        } else {
+            newHandshakes.append(step)
+        }
+        scheduleRound()
+    }
+
+    private func scheduleRound() {
+        if exchange(&hasRound, with: true) { return }
+        let since = eventLoop.now
+        // The delay begins after the tasks that are queued already.
+        eventLoop.assumeIsolated().execute {
+            self.awaitsPoll = self.isObserved
+            self.setTimer(in: Self.delay, waitingSince: since)
+        }
+    }
+
+    private func setTimer(in delay: TimeAmount, waitingSince since: NIODeadline) {
+        eventLoop.assumeIsolated().scheduleTask(in: delay) { [self] in
+            if awaitsPoll {
+                return setTimer(in: min(delay * 2, Self.turnTime), waitingSince: since)
+            }
+            // The share grows with the loop's other work, which must not starve this queue.
+            let half = TimeAmount.nanoseconds((eventLoop.now - since).nanoseconds / 2)
+            runRound(share: min(max(half, Self.turnTime), Self.shareMax))
+        }
+    }
+
+    private func runRound(share: TimeAmount) {
+        run(upTo: connections.count, for: share) { connections.popFirst() }
+        run(upTo: begunHandshakes.count + newHandshakes.count, for: share) {
+            begunHandshakes.popFirst() ?? newHandshakes.popFirst()
+        }
+        handshakeTime = .zero
+        hasRound = false
+        if connections.count + begunHandshakes.count + newHandshakes.count > 0 { scheduleRound() }
+    }
+
+    private func run(upTo count: Int, for share: TimeAmount, next: () -> Turn?) {
+        let end = eventLoop.now + share
+        for _ in 0..<count {
+            next()?()
+            if eventLoop.now >= end { return }
+        }
+    }
+}
