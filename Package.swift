@@ -11,7 +11,8 @@ let package = Package(
     dependencies: [
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
+        // Check `MovableTLSHandler` before allowing a later minor version.
+        .package(url: "https://github.com/apple/swift-nio-ssl", .upToNextMinor(from: "2.37.6")),
         .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
         .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
@@ -230,7 +231,7 @@ folder(
             "EtcdPeerServices",
             [
                 "EtcdBackend", "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdGRPC", "EtcdHTTP",
-                "EtcdHTTPClient", "EtcdMVCC", "EtcdMembership",
+                "EtcdHTTPClient", "EtcdLease", "EtcdMVCC", "EtcdMembership",
                 "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine",
                 "EtcdTLS", "EtcdTransport", "Raft", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),

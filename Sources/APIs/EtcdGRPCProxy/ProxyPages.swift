@@ -21,10 +21,10 @@ struct ProxyPages: HTTPHandler {
     private let ownHealth: SharedPage
 
     init(_ checks: ProxyChecks, metrics: @escaping @Sendable () -> [UInt8]) {
-        clusterMetrics = SharedPage(isCompressible: true) { await checks.clusterMetrics() }
-        ownMetrics = SharedPage(isCompressible: true) { .metrics(ByteBuffer(bytes: metrics())) }
-        clusterHealth = SharedPage(isCompressible: false) { .health(await checks.clusterFault()) }
-        ownHealth = SharedPage(isCompressible: false) { .health(await checks.proxyFault()) }
+        clusterMetrics = SharedPage(isLarge: true) { await checks.clusterMetrics() }
+        ownMetrics = SharedPage(isLarge: true) { .metrics(ByteBuffer(bytes: metrics())) }
+        clusterHealth = SharedPage(isLarge: false) { .health(await checks.clusterFault()) }
+        ownHealth = SharedPage(isLarge: false) { .health(await checks.proxyFault()) }
     }
 
     func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {

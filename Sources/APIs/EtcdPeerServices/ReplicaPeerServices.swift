@@ -1,5 +1,6 @@
 //  Handles requests of other members apart from Raft messages: leases, promotions, hashes.
 
+import EtcdLease
 import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
@@ -9,18 +10,25 @@ import EtcdStateMachine
 package import EtcdTransport
 import NIOCore
 package import Raft
-import RuntimeCore
+package import RuntimeCore
 
 package struct ReplicaPeerServices: PeerServices {
     private let handler: RequestHandler
     private let dispatcher: ReplyDispatcher
     private let relay: any QueryRelay
+    private let background: any BackgroundPool
 
-    /// - Parameter dispatcher: the dispatcher of any event loop. The requests wait on that loop.
-    package init(handler: RequestHandler, dispatcher: ReplyDispatcher, relay: any QueryRelay) {
+    /// - Parameters:
+    ///   - dispatcher: the dispatcher of any event loop. The requests wait on that loop.
+    ///   - background: sorts and encodes the keys of a lease, of which there may be millions.
+    package init(
+        handler: RequestHandler, dispatcher: ReplyDispatcher, relay: any QueryRelay,
+        background: any BackgroundPool
+    ) {
         self.handler = handler
         self.dispatcher = dispatcher
         self.relay = relay
+        self.background = background
     }
 
     private var loop: any EventLoop { dispatcher.eventLoop }
@@ -32,7 +40,19 @@ package struct ReplicaPeerServices: PeerServices {
     package func leaseTimeToLive(
         _ id: Int64, withKeys: Bool, done: @escaping Done<LeaseTimeToLiveResponse>
     ) {
-        serve(.timeToLive(id, withKeys: withKeys), done: done)
+        serve(.timeToLive(id, withKeys: false)) { result in
+            guard withKeys, case .success(let lease) = result else { return done(result) }
+            background.submit {
+                let lessor = handler.v3.lessor
+                guard
+                    let view = lessor.timeToLive(id, withKeys: true, now: handler.clock.monotonic())
+                else { return done(.failure(.leaseNotFound)) }
+                var lease = lease
+                lease.ttl = min(lease.ttl, view.ttl)
+                lease.keys = view.keys
+                done(.success(lease))
+            }
+        }
     }
 
     package func leaseTimes(_ request: LeaseTimesRequest) -> LeaseTimes? {

@@ -36,7 +36,7 @@ enum ProxyFields {
 
     private static func withoutSingleHop(_ fields: HTTPHeaders) -> HTTPHeaders {
         var rest = fields
-        for name in fields[canonicalForm: "Connection"] { rest.remove(name: String(name)) }
+        for name in fields.listItems("Connection") { rest.remove(name: String(name)) }
         for name in singleHop { rest.remove(name: name) }
         return rest
     }

@@ -222,7 +222,7 @@ package struct ProxyMetricsHandler: HTTPHandler {
 
 extension SharedPage {
     fileprivate convenience init(metrics: @escaping @Sendable () -> [UInt8]) {
-        self.init(isCompressible: true) {
+        self.init(isLarge: true) {
             Content(
                 headers: ["Content-Type": "text/plain; version=0.0.4; charset=utf-8"],
                 body: ByteBuffer(bytes: metrics()))

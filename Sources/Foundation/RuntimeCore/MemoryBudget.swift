@@ -126,12 +126,13 @@ package final class MemoryBudget: Sendable {
         /// Fails if the wide windows would exceed an eighth of the limit. They take no memory, but
         /// their senders may fill them at any time.
         ///
-        /// - Parameter sizes: the useful sizes. Unless it has the smallest of them, a window takes
-        ///   at most a quarter of what is left.
+        /// - Parameter sizes: the useful sizes. Only the first half of the room is for more than
+        ///   the smallest of them, and a window takes at most half of what is left there.
         package init?(_ sizes: ClosedRange<Int>, in budget: MemoryBudget) {
             self.budget = budget
-            let left = budget.limit / 8 - budget.wideWindows.load(ordering: .sequentiallyConsistent)
-            bytes = min(max(left / 4, sizes.lowerBound), sizes.upperBound)
+            let left =
+                budget.limit / 16 - budget.wideWindows.load(ordering: .sequentiallyConsistent)
+            bytes = min(max(left / 2, sizes.lowerBound), sizes.upperBound)
             let total = budget.wideWindows.add(bytes, ordering: .sequentiallyConsistent).newValue
             if total > budget.limit / 8 { return nil }
         }

@@ -45,6 +45,9 @@ package struct AdmissionDriver: Sendable {
     /// Keeps the claim on the data directory until the process ends.
     private static let directoryLock = Locked<DirectoryLock?>(nil)
 
+    /// Ends that claim and deletes its file, if any. Call it just before the process exits.
+    package static func releaseDirectory() { directoryLock.withLock { $0 = nil } }
+
     package let local: LocalMember
     package let delivery = ExpectedDelivery()
     package let clients: WaitingPorts

@@ -42,6 +42,7 @@ package enum Daemon {
             QueuedLog.reportFailure(message)
             return exitCode
         case .run(let config, let notices):
+            defer { AdmissionDriver.releaseDirectory() }
             return await run(config, notices: notices)
         }
     }

@@ -48,7 +48,7 @@ struct UnansweredTests {
         let loop = EmbeddedEventLoop()
         let services = ReplicaPeerServices(
             handler: handler, dispatcher: ReplyDispatcher(number: 0, eventLoop: loop),
-            relay: NoRelay())
+            relay: NoRelay(), background: ImmediatePool())
         let keepAlives = Locked<[Result<Int64, PeerServiceError>]>([])
         services.promote(2, token: nil) { _ in }
         services.downgradeEnabled { _ in }

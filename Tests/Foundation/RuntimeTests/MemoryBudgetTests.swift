@@ -132,6 +132,6 @@ struct MemoryBudgetTests {
         windows = []
         windows = (0..<3).compactMap { _ in MemoryBudget.WideWindow(1 << 20...16 << 20, in: budget)
         }
-        #expect(windows.map(\.bytes) == [16, 12, 9].map { budget.limit / 8 * $0 / 64 })
+        #expect(windows.map(\.bytes) == [32, 64, 128].map { max(1 << 20, budget.limit / $0) })
     }
 }

@@ -122,6 +122,8 @@ def test_locks_of_another_user(start):
             harness.eventually(lambda: '"locked"' in member.log() or member.request("GET", "/version"), 30, "a startup")
             assert '"locked"' not in member.log() and "invalid file" not in member.log()
     assert_recovered([member], keys)
+    member.terminate()
+    assert not (root / "etcd-swift.lock").exists()
 
 
 def test_flock_of_a_script(start):

@@ -1,8 +1,10 @@
 //  A replica for the peer port. The number in a request determines the response.
 
+import EtcdHTTPServer
 import EtcdMembership
 import EtcdProto
 import EtcdTransport
+import NIOCore
 import Raft
 import RuntimeCore
 
@@ -73,4 +75,56 @@ final class FakeServices: PeerServices {
     func status() -> StatusResponse { StatusResponse(version: "3.7.1", raftAppliedIndex: 7) }
 
     func downgradeEnabled(done: @escaping Done<Bool>) { done(downgrade) }
+}
+
+/// A peer port that handles no request until the gate is released.
+struct StalledPort: HTTPHandler {
+    let next: PeerHTTPHandler
+    let gate: HeldResponses
+
+    func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
+        next.plan(for: head, responder: responder)
+    }
+
+    func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {
+        let bound = NIOLoopBound(responder, eventLoop: responder.eventLoop)
+        gate.hold {
+            bound.eventLoop.execute { next.handle(head, body: body, responder: bound.value) }
+        }
+    }
+}
+
+/// The peer port of a leader that runs etcd, which has no path for batches of keep-alives.
+struct WithoutBatches: HTTPHandler {
+    let next: PeerHTTPHandler
+
+    func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
+        next.plan(for: head, responder: responder)
+    }
+
+    func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {
+        var head = head
+        if head.target == "/leases/renewals" { head.target = "/unknown" }
+        next.handle(head, body: body, responder: responder)
+    }
+}
+
+/// Delays responses until they are released.
+final class HeldResponses: Sendable {
+    private let held = Locked<[@Sendable () -> Void]?>([])
+
+    var count: Int { held.withLock { $0?.count ?? 0 } }
+
+    func hold(_ response: @escaping @Sendable () -> Void) {
+        let isHeld = held.withLock { $0?.append(response) != nil }
+        if !isHeld { response() }
+    }
+
+    func release() {
+        let responses = held.withLock { held in
+            defer { held = nil }
+            return held ?? []
+        }
+        for response in responses { response() }
+    }
 }

@@ -386,7 +386,8 @@ struct PeerServiceClientTests {
         let gate = HeldResponses()
         try await withLoops(count: 4) { loops in
             let member = try await LoopbackMember(
-                1, loops: loops, services: FakeServices { gate.hold($0) })
+                1, loops: loops, services: FakeServices()
+            ) { StalledPort(next: $0, gate: gate) }
             let client = PeerServiceClient(
                 client: HTTPClient(loops: loops), clusterID: testClusterID, loop: loops.all[0])
             let running = KeepAliveForwarder.running.upperBound
@@ -411,7 +412,7 @@ struct PeerServiceClientTests {
         let calls = Atomic<Int>.Box()
         let services = FakeServices { response in
             let call = calls.value.wrappingAdd(1, ordering: .sequentiallyConsistent).newValue
-            if call == 2 { response() } else { gate.hold(response) }
+            if call == 4 { response() } else { gate.hold(response) }
         }
         try await withLeader(services) { leader in
             let futures = try await leader.loop.submit { [1, 2].map(leader.keepAlive) }.get()
@@ -445,21 +446,6 @@ struct PeerServiceClientTests {
     }
 }
 
-/// The peer port of a leader that runs etcd, which has no path for batches of keep-alives.
-private struct WithoutBatches: HTTPHandler {
-    let next: PeerHTTPHandler
-
-    func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
-        next.plan(for: head, responder: responder)
-    }
-
-    func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {
-        var head = head
-        if head.target == "/leases/renewals" { head.target = "/unknown" }
-        next.handle(head, body: body, responder: responder)
-    }
-}
-
 /// The error of a request that must fail; `nil` after an unexpected response.
 private func peerFailure<Value: Sendable>(_ future: EventLoopFuture<Value>) async
     -> PeerServiceError?
@@ -470,25 +456,5 @@ private func peerFailure<Value: Sendable>(_ future: EventLoopFuture<Value>) asyn
         return nil
     } catch {
         return error as? PeerServiceError
-    }
-}
-
-/// Delays responses until they are released.
-private final class HeldResponses: Sendable {
-    private let held = Locked<[@Sendable () -> Void]?>([])
-
-    var count: Int { held.withLock { $0?.count ?? 0 } }
-
-    func hold(_ response: @escaping @Sendable () -> Void) {
-        let isHeld = held.withLock { $0?.append(response) != nil }
-        if !isHeld { response() }
-    }
-
-    func release() {
-        let responses = held.withLock { held in
-            defer { held = nil }
-            return held ?? []
-        }
-        for response in responses { response() }
     }
 }

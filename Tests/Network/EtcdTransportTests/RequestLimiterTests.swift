@@ -39,7 +39,7 @@ struct RequestLimiterTests {
         var others = [lane, lane, lane]
         others[0].member = ["b"]
         others[1].path = "/members/hashkv"
-        others[2].isPatient = true
+        others[2].pace = .slow
         var started = 0
         for other in others { #expect(limiter.enter(other) { started += 1 }) }
         #expect(started == 3)

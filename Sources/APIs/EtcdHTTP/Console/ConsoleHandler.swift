@@ -53,7 +53,7 @@ struct ConsoleHandler: Sendable {
         // A browser asks every time whether its copy is current, so that an upgrade takes effect.
         fields += [("Cache-Control", "no-cache"), ("ETag", file.tag), ("Vary", "Accept-Encoding")]
         let headers = exchange.head.headers
-        if headers[canonicalForm: "if-none-match"].contains(Substring(file.tag)) {
+        if headers.listItems("if-none-match").contains(Substring(file.tag)) {
             return exchange.respondEmpty(status: 304, extra: fields)
         }
         let isCompressed = exchange.head.acceptsGzip

@@ -122,7 +122,7 @@ extension HTTPRouter {
     /// the console. Other clients get etcd's 404, which health checks may expect.
     private func isFromBrowser(_ exchange: Exchange) -> Bool {
         ["GET", "HEAD"].contains(exchange.method)
-            && exchange.head.headers[canonicalForm: "accept"].contains { $0.hasPrefix("text/html") }
+            && exchange.head.headers.listItems("accept").contains { $0.hasPrefix("text/html") }
     }
 
     private func serveV2(_ exchange: Exchange, _ path: String, _ body: ByteBuffer) -> Bool {

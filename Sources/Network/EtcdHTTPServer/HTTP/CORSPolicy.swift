@@ -140,7 +140,7 @@ package struct CORSPolicy: Sendable {
         let start = text.firstRange(of: "://")?.upperBound ?? text.startIndex
         let scheme = String(text[..<start])
         let addressed =
-            (fields["host"] + fields[canonicalForm: "x-forwarded-host"].map(String.init))
+            (fields["host"] + fields.listItems("x-forwarded-host").map(String.init))
             .map { scheme + $0 }
         if text != "null", addressed.contains(where: { normalized($0) == text }) { return true }
         // A reverse proxy may drop the port from Host, as nginx's `$host` does. The page could then

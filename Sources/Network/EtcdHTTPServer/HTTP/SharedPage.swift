@@ -31,7 +31,7 @@ package final class SharedPage: Sendable {
     }
 
     /// The most requests that share a page. Each may need a copy, before the memory budget can act.
-    static let sharersMax = 16
+    private var sharersMax: Int { isLarge ? 16 : 4_096 }
 
     private struct Request: Sendable {
         let responder: NIOLoopBoundBox<(any HTTPResponder)?>
@@ -74,7 +74,7 @@ package final class SharedPage: Sendable {
         var isMaking = false
 
         /// Removes the requests for the next page.
-        mutating func takeSharers() -> [Request] {
+        mutating func takeSharers(upTo sharersMax: Int) -> [Request] {
             var sharers: [Request] = []
             while sharers.count < sharersMax, let connection = turns.popFirst() {
                 if let request = backlogs[connection]?.popFirst() {
@@ -90,18 +90,19 @@ package final class SharedPage: Sendable {
     }
 
     private let make: @Sendable (_ done: @escaping @Sendable (Content) -> Void) -> Void
-    private let isCompressible: Bool
+    /// A large page is compressed for the clients that ask for it.
+    private let isLarge: Bool
     private let state = Locked(State())
 
-    /// Creates a page that a thread of `pool` makes, and compresses for clients that ask for it.
+    /// Creates a large page that a thread of `pool` makes.
     package init(on pool: any BackgroundPool, _ content: @escaping @Sendable () -> Content) {
-        isCompressible = true
+        isLarge = true
         make = { done in pool.submit { done(content()) } }
     }
 
     /// Creates a page that a task makes.
-    package init(isCompressible: Bool, _ content: @escaping @Sendable () async -> Content) {
-        self.isCompressible = isCompressible
+    package init(isLarge: Bool, _ content: @escaping @Sendable () async -> Content) {
+        self.isLarge = isLarge
         make = { done in Task { done(await content()) } }
     }
 
@@ -113,11 +114,11 @@ package final class SharedPage: Sendable {
         let connection = ObjectIdentifier(head.connection)
         let box = NIOLoopBoundBox(Optional(responder), eventLoop: responder.eventLoop)
         let request = Request(
-            responder: box, headers: headers, wantsGzip: isCompressible && head.acceptsGzip)
+            responder: box, headers: headers, wantsGzip: isLarge && head.acceptsGzip)
         let (number, sharers) = state.withLock { state in
             if state.backlogs[connection] == nil { state.turns.append(connection) }
             let number = state.backlogs[connection, default: Backlog()].append(request)
-            return (number, state.isMaking ? [] : state.takeSharers())
+            return (number, state.isMaking ? [] : state.takeSharers(upTo: sharersMax))
         }
         responder.onClose = { [self] in
             box.value = nil
@@ -137,7 +138,7 @@ package final class SharedPage: Sendable {
         make { [self] page in
             let compressed = sharers.contains(where: \.wantsGzip) ? page.compressed() : page
             for request in sharers { request.respond(with: request.wantsGzip ? compressed : page) }
-            respond(to: state.withLock { $0.takeSharers() })
+            respond(to: state.withLock { $0.takeSharers(upTo: sharersMax) })
         }
     }
 }

@@ -49,13 +49,17 @@ extension HTTP1Session {
         ClientBootstrap(group: target)
             .channelOption(.autoRead, value: false)
             .channelOption(.writeBufferWaterMark, value: .init(low: high / 4, high: high))
+            .channelInitializer { second in
+                target.makeCompletedFuture {
+                    if let tls { try second.pipeline.syncOperations.addHandler(tls) }
+                }
+            }
             .withConnectedSocket(socket)
             .flatMapThrowing { [handler, head] second in
                 let session = HTTP1Session(
                     loop: ListenerLoop(eventLoop: target, settings: ListenerSettings()),
                     handler: handler, info: info)
                 session.link(second, to: first)
-                if let tls { try second.pipeline.syncOperations.addHandler(tls) }
                 try second.pipeline.syncOperations.addHandler(session)
                 let exchange = HTTP1Exchange(session: session, head: head)
                 session.exchanges.append(exchange)

@@ -2,6 +2,7 @@
 
 import NIOCore
 import NIOHTTP1
+import RuntimeCore
 
 extension HTTP2Exchange {
     /// Handles the complete request head: calls the handler's `plan`.
@@ -100,7 +101,12 @@ extension HTTP2Exchange {
             body = .discarding
             guard isOpen, let request else { return release() }
             serveRequest()
-            session.handler.handle(request, body: collected, responder: self)
+            func handle() { session.handler.handle(request, body: collected, responder: self) }
+            if collected.readableBytes > MemoryBudget.smallBytes {
+                decodeInTurn(handle)
+            } else {
+                handle()
+            }
         case .sink(let sink):
             guard !sinkIsBusy, waitingParts.isEmpty else { return }
             complete(sink)

@@ -37,6 +37,7 @@ package class HTTP2Stream {
     private(set) final var servedBytes = 0
     /// The memory of a large request, from its first bytes until its response.
     private final var upload: MemoryReservation?
+    private var waitingDecoder: (() -> Void)?
     private final var uploadProgress = StallTimer()
     /// The bytes that return to the stream's flow-control window when `upload` no longer waits.
     private final var withheldBytes = 0
@@ -151,11 +152,17 @@ package class HTTP2Stream {
         upload = MemoryReservation(bytes, .requests, for: memory.client, on: eventLoop) {
             [weak self] in
             self?.admitUpload()
-            body()
+            self?.decodeInTurn(body)
         }
         // Filling that memory takes time, too.
         session?.work += bytes / HTTP2Limits.sliceBytes
-        if hasReservation { body() }
+        if hasReservation { decodeInTurn(body) }
+    }
+
+    /// Calls `decode` for a large request when its turn has come, unless the stream closes first.
+    final func decodeInTurn(_ decode: @escaping () -> Void) {
+        waitingDecoder = decode
+        loop.turns.run(.largeRequest) { [weak self] in self?.waitingDecoder.take()?() }
     }
 
     /// Notes that the collected request is complete, and is passed to its handler.
@@ -236,6 +243,7 @@ package class HTTP2Stream {
     }
 
     final func close() {
+        waitingDecoder = nil
         guard session != nil else { return }
         count(bytes: 0, unfinished: 0)
         session = nil

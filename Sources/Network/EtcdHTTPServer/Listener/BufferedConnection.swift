@@ -118,17 +118,19 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
     private final func yields() -> Bool {
         guard !isYielding, spentTime >= TurnQueue.turnTime else { return isYielding }
         isYielding = true
-        loop.turns.append { [self] in
-            isYielding = false
-            spentTime = .zero
-            // Both directions advance in each turn, so that neither starves the other.
-            let mustNotify = exchange(&owesWritable, with: false)
-            process()
-            if mustNotify, channelIsWritable { timed(becameWritable) }
-            resumeReading()
-            flush()
-        }
+        loop.turns.append(takeTurn)
         return true
+    }
+
+    private final func takeTurn() {
+        isYielding = false
+        spentTime = .zero
+        // Both directions advance in each turn, so that neither starves the other.
+        let mustNotify = exchange(&owesWritable, with: false)
+        process()
+        if mustNotify, channelIsWritable { timed(becameWritable) }
+        resumeReading()
+        if !isReading { flush() }
     }
 
     // MARK: Unfinished requests
@@ -210,7 +212,12 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
             input.discardReadBytes()
             input.writeBuffer(&received)
         }
-        process()
+        if isYielding || requestBytes + input.readableBytes <= MemoryBudget.smallBytes {
+            return process()
+        }
+        isYielding = true
+        loop.turns.run(.largeRequest, takeTurn)
+        if isYielding { reportHeldBytes() }
     }
 
     final func channelReadComplete(context: ChannelHandlerContext) {

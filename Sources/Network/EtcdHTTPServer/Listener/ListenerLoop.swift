@@ -59,7 +59,7 @@ final class SharedListenerLimits: Sendable {
     /// the number of those still in progress.
     let begunHandshakes = Atomic(0)
     let openHandshakes = Atomic(0)
-    /// The number of handshakes that wait for a turn.
+    /// The number of handshakes that wait for their first turn.
     let waitingHandshakes = Atomic(0)
 
     /// Whether new connections had better wait in the kernel, where they take no memory and do not

@@ -35,8 +35,8 @@ final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
         let wasWaiting = isWaiting
         input.setOrWriteImmutableBuffer(unwrapInboundIn(data))
         if wasWaiting { return }
-        loop.shared.waitingHandshakes.add(1, ordering: .sequentiallyConsistent)
-        loop.turns.runHandshake(hasBegun: hasBegun, step)
+        if !hasBegun { loop.shared.waitingHandshakes.add(1, ordering: .sequentiallyConsistent) }
+        loop.turns.run(.handshake, step)
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
@@ -56,11 +56,14 @@ final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     private func step() {
-        loop.shared.waitingHandshakes.subtract(1, ordering: .sequentiallyConsistent)
+        if !hasBegun {
+            loop.shared.waitingHandshakes.subtract(1, ordering: .sequentiallyConsistent)
+        }
         guard let input = input.take(), let context, context.channel.isActive else { return }
         // A client that has given up before the first step cannot finish, so it gets no signature.
-        if hasBegun || !holdsInputClosed { context.fireChannelRead(wrapInboundOut(input)) }
-        hasBegun = true
+        if exchange(&hasBegun, with: true) || !holdsInputClosed {
+            context.fireChannelRead(wrapInboundOut(input))
+        }
         if exchange(&holdsReadComplete, with: false) { context.fireChannelReadComplete() }
         if holdsInputClosed { context.fireUserInboundEventTriggered(ChannelEvent.inputClosed) }
         if exchange(&holdsRead, with: false) { context.read() }

@@ -11,13 +11,13 @@ package enum WebSocketHandshake {
 
     /// Whether the Upgrade header names WebSocket.
     static func isRequested(by headers: HTTPHeaders) -> Bool {
-        hasToken("websocket", headers[canonicalForm: "upgrade"])
+        hasToken("websocket", headers.listItems("upgrade"))
     }
 
     /// The error status for an invalid handshake; `nil` for a valid one.
     package static func rejection(of head: HTTPRequestHead) -> Int? {
         if head.method != "GET" { return 405 }
-        if !hasToken(version, head.headers[canonicalForm: "sec-websocket-version"]) { return 400 }
+        if !hasToken(version, head.headers.listItems("sec-websocket-version")) { return 400 }
         return key(of: head.headers).isEmpty ? 400 : nil
     }
 

@@ -10,12 +10,28 @@ import NIOPosix
 package final class TurnQueue {
     package typealias Turn = () -> Void
 
+    /// The kinds of work. Each has its own share of a round, so that none starves another.
+    package enum Kind: Int, CaseIterable {
+        /// The next turn of a connection that has more input or output.
+        case connection
+        /// The decoding of a large request.
+        case largeRequest
+        /// One step of a TLS handshake.
+        case handshake
+    }
+
+    private struct Lane {
+        var turns = CircularBuffer<Turn>()
+        /// The time of the turns that have run without waiting since the last round.
+        var promptTime = TimeAmount.zero
+    }
+
     /// The time after which a connection should queue the rest of its work.
     package static let turnTime = TimeAmount.microseconds(500)
     /// The delay of a round. NIO reads its sockets only when no task is due. Reading takes about as
     /// long as this delay, so no time is lost.
     package static let delay = TimeAmount.microseconds(5)
-    /// The most time for the connections of one round, and again for its handshakes.
+    /// The most time for each kind of work in one round.
     private static let shareMax = TimeAmount.milliseconds(10)
 
     private static let current = ThreadSpecificVariable<NIOLoopBoundBox<TurnQueue>>()
@@ -29,11 +45,7 @@ package final class TurnQueue {
 
     private let eventLoop: any EventLoop
     private let isObserved: Bool
-    private var connections = CircularBuffer<Turn>()
-    private var begunHandshakes = CircularBuffer<Turn>()
-    private var newHandshakes = CircularBuffer<Turn>()
-    /// The time of the handshakes that have run without waiting since the last round.
-    private var handshakeTime = TimeAmount.zero
+    private var lanes = Kind.allCases.map { _ in Lane() }
     private var hasRound = false
     private var awaitsPoll = false
 
@@ -57,24 +69,20 @@ package final class TurnQueue {
 
     /// Queues the next turn of a connection.
     package func append(_ turn: @escaping Turn) {
-        connections.append(turn)
+        lanes[Kind.connection.rawValue].turns.append(turn)
         scheduleRound()
     }
 
-    /// Runs one step of a TLS handshake: at once, or later if handshakes have used up their time.
-    ///
-    /// - Parameter hasBegun: whether the handshake has had a step. Those go first, so that an
-    ///   overloaded server finishes handshakes before their clients give up.
-    package func runHandshake(hasBegun: Bool, _ step: @escaping Turn) {
-        if begunHandshakes.isEmpty, newHandshakes.isEmpty, handshakeTime < Self.turnTime {
+    /// Runs work that may take milliseconds: at once, or later if its kind has used up its time.
+    package func run(_ kind: Kind, _ turn: @escaping Turn) {
+        let lane = kind.rawValue
+        if lanes[lane].turns.isEmpty, lanes[lane].promptTime < Self.turnTime {
             let start = eventLoop.now
-            step()
-            handshakeTime += eventLoop.now - start
-            if handshakeTime < Self.turnTime { return }
-        } else if hasBegun {
-            begunHandshakes.append(step)
+            turn()
+            lanes[lane].promptTime += eventLoop.now - start
+            if lanes[lane].promptTime < Self.turnTime { return }
         } else {
-            newHandshakes.append(step)
+            lanes[lane].turns.append(turn)
         }
         scheduleRound()
     }
@@ -101,20 +109,16 @@ package final class TurnQueue {
     }
 
     private func runRound(share: TimeAmount) {
-        run(upTo: connections.count, for: share) { connections.popFirst() }
-        run(upTo: begunHandshakes.count + newHandshakes.count, for: share) {
-            begunHandshakes.popFirst() ?? newHandshakes.popFirst()
+        for lane in lanes.indices {
+            let end = eventLoop.now + share
+            for _ in 0..<lanes[lane].turns.count {
+                let turn = lanes[lane].turns.removeFirst()
+                turn()
+                if eventLoop.now >= end { break }
+            }
+            lanes[lane].promptTime = .zero
         }
-        handshakeTime = .zero
         hasRound = false
-        if connections.count + begunHandshakes.count + newHandshakes.count > 0 { scheduleRound() }
-    }
-
-    private func run(upTo count: Int, for share: TimeAmount, next: () -> Turn?) {
-        let end = eventLoop.now + share
-        for _ in 0..<count {
-            next()?()
-            if eventLoop.now >= end { return }
-        }
+        if lanes.contains(where: { !$0.turns.isEmpty }) { scheduleRound() }
     }
 }

@@ -11,8 +11,8 @@ final class KeepAliveForwarder {
         let lease: Int64
         let leader: [String]
         let deadline: NIODeadline
-        /// The time limit of an HTTP request; `nil` for a keep-alive that may be slow.
-        var patience: TimeAmount?
+        /// The time limit of an HTTP request; `nil` if it may last until the deadline.
+        let patience: TimeAmount?
         let promise: EventLoopPromise<Int64>
     }
 
@@ -20,7 +20,7 @@ final class KeepAliveForwarder {
         var keepAlives: [KeepAlive] = []
     }
 
-    /// The limits of the running batches of each of the two lanes to a leader.
+    /// The limits of the running batches of each lane to a leader.
     static let running = 2...8
     private static let waitingMax = 64
     private static let path = "/leases/renewals"
@@ -42,12 +42,14 @@ final class KeepAliveForwarder {
             loop: sender.loop, running: Self.running, waitingMax: Self.waitingMax)
     }
 
-    func forward(_ keepAlive: KeepAlive) {
+    /// - Parameter isSlow: whether the leader could not finish the keep-alive in an earlier batch.
+    func forward(_ keepAlive: KeepAlive, isSlow: Bool = false) {
         if let refusal, refusal.leader == keepAlive.leader, sender.loop.now < refusal.until {
             return sendSingly(keepAlive)
         }
         let lane = RequestLimiter.Lane(
-            member: keepAlive.leader, path: Self.path, isPatient: keepAlive.patience == nil)
+            member: keepAlive.leader, path: Self.path,
+            pace: isSlow ? .slow : keepAlive.patience == nil ? .unhurried : .prompt)
         if let batch = collecting[lane], batch.keepAlives.count < KeepAliveBatch.countMax {
             return batch.keepAlives.append(keepAlive)
         }
@@ -70,9 +72,9 @@ final class KeepAliveForwarder {
     private func send(_ keepAlives: [KeepAlive], in lane: RequestLimiter.Lane) {
         let batch = KeepAliveBatch(
             renewals: keepAlives.map { LeaseKeepAliveResponse(id: $0.lease) },
-            isPatient: lane.isPatient)
+            isPatient: lane.pace == .slow)
         var query = PeerServiceRequest("POST", Self.path, "application/protobuf", body: batch)
-        query.patience = keepAlives[0].patience
+        if lane.pace == .prompt { query.patience = keepAlives[0].patience }
         let deadline = keepAlives.reduce(NIODeadline.distantPast) { max($0, $1.deadline) }
         sender.run(query, in: lane, of: limiter, deadline: deadline) { [self] result in
             switch result.map({ try? PeerServiceResponse.lease($0) as KeepAliveBatch }) {
@@ -82,6 +84,10 @@ final class KeepAliveForwarder {
                 for (each, outcome) in zip(keepAlives, response.renewals) {
                     finish(each, ttl: outcome.ttl)
                 }
+            case .success where (try? result.get().status) ?? 0 >= 500:
+                // The member is starting, or a proxy cannot reach it.
+                let error = PeerServiceError.unreachable("the peer port is unavailable")
+                for each in keepAlives { each.promise.fail(error) }
             case .success:
                 refusal = (lane.member, sender.loop.now + Self.refusalLife)
                 for each in keepAlives { sendSingly(each) }
@@ -94,9 +100,7 @@ final class KeepAliveForwarder {
         case 1...: keepAlive.promise.succeed(ttl)
         case KeepAliveBatch.notFound: keepAlive.promise.fail(PeerServiceError.leaseNotFound)
         case KeepAliveBatch.unfinished where sender.loop.now < keepAlive.deadline:
-            var patient = keepAlive
-            patient.patience = nil
-            forward(patient)
+            forward(keepAlive, isSlow: true)
         case KeepAliveBatch.unfinished: keepAlive.promise.fail(PeerServiceError.notCaughtUp)
         default: keepAlive.promise.fail(PeerServiceError.notPrimary)
         }

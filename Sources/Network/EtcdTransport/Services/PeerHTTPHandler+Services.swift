@@ -91,15 +91,16 @@ extension PeerHTTPHandler {
         else { return reply.bareError(400, "error unmarshalling request") }
         let reply = reply.crossThread
         services.leaseTimeToLive(requested.id, withKeys: requested.keys) { result in
-            reply.write { reply in
-                switch result {
-                case .success(var response):
-                    // As in etcd, the header is present but empty.
-                    response.header = ResponseHeader()
-                    response.id = requested.id
-                    reply.protobuf(LeaseInternalResponse(response: response))
-                case .failure(let error): reply.leaseError(error, otherwise: 500)
-                }
+            switch result {
+            case .success(var response):
+                // As in etcd, the header is present but empty.
+                response.header = ResponseHeader()
+                response.id = requested.id
+                // A list of keys arrives on a background thread, which encodes it, too.
+                var bytes: [UInt8] = []
+                LeaseInternalResponse(response: response).encode(into: &bytes)
+                reply.write { [bytes] in $0.bare(200, "application/protobuf", bytes) }
+            case .failure(let error): reply.write { $0.leaseError(error, otherwise: 500) }
             }
         }
     }

@@ -15,8 +15,16 @@ final class RequestLimiter {
         /// The URLs of the member.
         var member: [String]
         var path: String
-        /// Whether the requests may be slow, for example because they have timed out before.
-        var isPatient = false
+        var pace = Pace.prompt
+    }
+
+    enum Pace {
+        /// Requests with a short timeout.
+        case prompt
+        /// Requests with a long timeout, for example because they have timed out before.
+        case unhurried
+        /// Requests that are known to wait on the member, for example for its disk.
+        case slow
     }
 
     private final class Queue {

@@ -70,7 +70,7 @@ final class ServiceSender {
         // The promotions of all member IDs share a lane.
         let lane = RequestLimiter.Lane(
             member: urls, path: query.target.filter { !$0.isNumber },
-            isPatient: query.patience == nil)
+            pace: query.patience == nil ? .unhurried : .prompt)
         let isTaken = limiter.enter(lane) { [self] in
             run(query, in: lane, of: limiter, deadline: deadline, done: done)
         }

@@ -199,7 +199,7 @@ struct MemberComponents: Sendable {
             transport: transport, versionJSON: { [handler] in handler.versions.versionJSON() },
             services: ReplicaPeerServices(
                 handler: handler, dispatcher: procedures.dispatcher,
-                relay: relay))
+                relay: relay, background: threads.reads))
         return MemberListeners.Handlers(
             peers: AdmissionHandler(admission, next: peers, running: (transport, handler)),
             clients: clients,

@@ -3,6 +3,7 @@
 import Glibc
 import NIOCore
 import NIOEmbedded
+import NIOHTTP1
 import NIOPosix
 import RuntimeCore
 import TestSupport
@@ -83,7 +84,29 @@ struct BusyLoopTests {
         #expect(!client.isOpen)
     }
 
-    @Test("a round serves connections and handshakes alike, and begun handshakes first")
+    @Test(
+        "a large request waits for those of other connections, but a small one does not",
+        arguments: [1, 20_000])
+    func largeRequest(bytes: Int) throws {
+        let client = try ServedConnection()
+        let loop = client.channel.embeddedEventLoop
+        client.loop.turns.run(.largeRequest) { loop.advanceTime(by: TurnQueue.turnTime) }
+        let body = String(repeating: "x", count: bytes)
+        try client.send("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: \(bytes)\r\n\r\n" + body)
+        #expect(client.script.seen.count == (bytes == 1 ? 1 : 0))
+        loop.advanceTime(by: TurnQueue.delay)
+        #expect(try client.received().hasSuffix("hello"))
+    }
+
+    @Test("only the start of a very long list in a header is parsed")
+    func longList() {
+        let headers: HTTPHeaders = [
+            "Accept": "b , c", "accept": String(repeating: "a,", count: 100_000),
+        ]
+        #expect(headers.listItems("accept") == ["b", "c"] + Array(repeating: "a", count: 509))
+    }
+
+    @Test("each round serves every kind of work")
     func rounds() {
         let loop = EmbeddedEventLoop()
         let queue = TurnQueue.of(loop)
@@ -94,10 +117,9 @@ struct BusyLoopTests {
                 loop.advanceTime(by: TurnQueue.turnTime)
             }
         }
-        for name in ["first", "new"] { queue.runHandshake(hasBegun: false, work(name)) }
-        queue.runHandshake(hasBegun: true, work("begun"))
+        for name in ["1", "2", "3"] { queue.run(.handshake, work(name)) }
         for name in ["a", "b", "c"] { queue.append(work(name)) }
-        for round in [["first"], ["a", "begun"], ["b", "new"], ["c"]] {
+        for round in [["1"], ["a", "2"], ["b", "3"], ["c"]] {
             loop.run()
             #expect(exchange(&done, with: []) == round)
             loop.advanceTime(by: TurnQueue.delay)
