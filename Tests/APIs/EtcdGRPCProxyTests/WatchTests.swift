@@ -80,16 +80,17 @@ struct WatchTests {
         try await run { fixture in
             let slow = try await fixture.watch(WatchCreateRequest(key: key))
             let value = Bytes([UInt8](repeating: 7, count: 1 << 20))
-            for revision in 11...30 as ClosedRange<Int64> {
+            // That exceeds the window of the client, plus the buffer of the proxy.
+            for revision in 11...46 as ClosedRange<Int64> {
                 watches.publish(
                     Event(kv: KeyValue(key: key, modRevision: revision, value: value)))
             }
             try await fixture.member.wait(for: "closed")
             var revisions: [Int64] = []
-            while revisions.count < 20, let response = try await slow.next() {
+            while revisions.count < 36, let response = try await slow.next() {
                 revisions += response.events.map(\.revision)
             }
-            #expect(revisions == Array(11...30))
+            #expect(revisions == Array(11...46))
         }
     }
 

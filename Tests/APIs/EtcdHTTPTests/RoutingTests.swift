@@ -3,6 +3,7 @@
 
 import EtcdProto
 import HTTPTestSupport
+import NIOEmbedded
 import RuntimeCore
 import TestSupport
 import Testing
@@ -76,7 +77,9 @@ import struct NIOHTTP1.HTTPHeaders
 
     @Test(arguments: routes)
     func servesRoute(_ route: Route) {
-        let response = Fixture().send(route.method, route.target)
+        let fixture = Fixture()
+        let response = fixture.send(route.method, route.target)
+        fixture.loop.run()
         #expect(response.status == route.status)
         if let body = route.body { #expect(response.body == body) }
         if let header = route.header {
@@ -180,7 +183,9 @@ import struct NIOHTTP1.HTTPHeaders
         let fixture = Fixture(
             settings: HTTPRouter.Settings(hostWhitelist: ["other"]),
             surface: .metrics)
-        #expect(fixture.send("GET", "/metrics").status == 200)
+        let metrics = fixture.send("GET", "/metrics")
+        fixture.loop.run()
+        #expect(metrics.status == 200)
         #expect(fixture.send("GET", "/livez").status == 200)
         for target in ["/version", "/v2/keys", "/v2/members", "/debug/vars"] {
             #expect(fixture.send("GET", target).status == 404)

@@ -99,7 +99,7 @@ def test_blocked_event_loops(closing):
             for thread in pathlib.Path(f"/proc/{member.pid}/task").iterdir():
                 # The groups of the clients and of the peer port. Threads of pools may end meanwhile.
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-                    if (thread / "comm").read_text().startswith(("NIO-ELT-0-", "NIO-ELT-1-")):
+                    if (thread / "comm").read_text().startswith(("NIO-ELT-1-", "NIO-ELT-2-")):
                         stack.enter_context(blocked(thread))
         with pytest.raises(TimeoutError):
             rawhttp.request(harness.address_of(cluster.members[0].client), "GET", "/version", timeout=5)

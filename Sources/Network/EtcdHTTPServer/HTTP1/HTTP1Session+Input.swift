@@ -107,6 +107,7 @@ extension HTTP1Session {
         exchanges.append(exchange)
         if exchanges.count == 1 { waitsIndefinitely = false }
         hasExclusive = isExclusive
+        hasBegunRequest = true
         if head.expectation == .unknown {
             phase = .stopped
             exchange.respondWithoutBody(

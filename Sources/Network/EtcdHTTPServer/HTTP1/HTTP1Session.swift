@@ -3,6 +3,7 @@
 //  Pipelined safe requests without a body are handled concurrently. Any other request waits until
 //  no request is in flight, so that a pipelining client reads its own writes.
 
+import EtcdNet
 import NIOCore
 import RuntimeCore
 
@@ -56,8 +57,9 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     override func process() {
         guard !isProcessing else { return }
         isProcessing = true
-        processInTurns(step)
+        processInTurns { !needsTurn && step() }
         isProcessing = false
+        if needsTurn { requestTurn(.connection) }
         reportHeldBytes()
         guard closing == .no, context != nil else { return }
         if inputEnded, case .body = phase, !sinkIsBusy, !hasInputForNextTurn {
@@ -67,6 +69,13 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         closeIfIdle()
         updateHeadTimeout()
         resumeReading()
+    }
+
+    /// Whether the next request is pipelined. Those of all connections share a budget, because 400
+    /// connections with 20 requests each would otherwise occupy the event loop for a second.
+    private var needsTurn: Bool {
+        guard case .head = phase else { return false }
+        return hasBegunRequest && !isInTurn && input.readableBytes > 0 && mayParseHead
     }
 
     /// Whether to stop reading from the socket. While no input is pending, reading continues, so

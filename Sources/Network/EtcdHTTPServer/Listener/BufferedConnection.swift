@@ -55,6 +55,10 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
     private final var isYielding = false
     /// Whether `becameWritable` waits for that turn.
     private final var owesWritable = false
+    /// Whether a turn is running that the event loop's `TurnQueue` accounts for.
+    private(set) final var isInTurn = false
+    /// Whether a request has begun since the last read of the socket.
+    final var hasBegunRequest = false
 
     init(loop: ListenerLoop, memory: ClientMemory) {
         self.loop = loop
@@ -122,7 +126,15 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         return true
     }
 
+    /// Calls `process` at once if the event loop has time for this kind of work, or else later.
+    final func requestTurn(_ kind: TurnQueue.Kind) {
+        if exchange(&isYielding, with: true) { return }
+        loop.turns.run(kind, takeTurn)
+    }
+
     private final func takeTurn() {
+        isInTurn = true
+        defer { isInTurn = false }
         isYielding = false
         spentTime = .zero
         // Both directions advance in each turn, so that neither starves the other.
@@ -130,7 +142,6 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         process()
         if mustNotify, channelIsWritable { timed(becameWritable) }
         resumeReading()
-        if !isReading { flush() }
     }
 
     // MARK: Unfinished requests
@@ -204,6 +215,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         guard closing == .no else { return }
         var received = unwrapInboundIn(data)
         if !isYielding { spentTime = .zero }
+        hasBegunRequest = false
         receivedBytes += received.readableBytes
         memory.transferredBytes += received.readableBytes
         if input.readableBytes == 0 {
@@ -215,8 +227,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         if isYielding || requestBytes + input.readableBytes <= MemoryBudget.smallBytes {
             return process()
         }
-        isYielding = true
-        loop.turns.run(.largeRequest, takeTurn)
+        requestTurn(.largeRequest)
         if isYielding { reportHeldBytes() }
     }
 

@@ -227,8 +227,10 @@ final class ListenerLoop {
     func makeRoom() {
         handshakes.evict(beyond: TLSHandshakeQueue.guaranteedCount)
         guard settings.closesIdleWhenFull else { return }
-        let latest = eventLoop.now - ConnectionLimiter.roomInterval
-        let idle = connections.values.filter { $0.since <= latest && $0.handler.idleChannel != nil }
+        let now = eventLoop.now
+        let idle = connections.values.filter {
+            now - $0.since >= ConnectionLimiter.roomInterval && $0.handler.idleChannel != nil
+        }
         for connection in idle.sorted(by: { $0.since < $1.since }).prefix(
             (connections.count + 1) / 2)
         {

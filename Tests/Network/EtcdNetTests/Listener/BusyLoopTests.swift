@@ -76,8 +76,7 @@ struct BusyLoopTests {
         client.endInput()
         for count in 2...10 {
             #expect(client.isOpen)
-            client.channel.embeddedEventLoop.advanceTime(by: TurnQueue.delay)
-            client.channel.embeddedEventLoop.run()
+            client.channel.embeddedEventLoop.advanceTime(by: TurnQueue.delay + TurnQueue.turnTime)
             #expect(client.script.seen.count == count)
         }
         #expect(try client.received().ranges(of: "200 OK").count == 10)
@@ -106,6 +105,17 @@ struct BusyLoopTests {
         #expect(headers.listItems("accept") == ["b", "c"] + Array(repeating: "a", count: 509))
     }
 
+    @Test("on a busy event loop, only the first of the pipelined requests begins at once")
+    func sharedPipelineBudget() throws {
+        let client = try ServedConnection()
+        let loop = client.channel.embeddedEventLoop
+        client.loop.turns.run(.connection) { loop.advanceTime(by: TurnQueue.turnTime) }
+        try client.send(String(repeating: "GET / HTTP/1.1\r\nHost: a\r\n\r\n", count: 20))
+        #expect(client.script.seen.count == 1)
+        loop.advanceTime(by: TurnQueue.delay)
+        #expect(client.script.seen.count == 20)
+    }
+
     @Test("each round serves every kind of work")
     func rounds() {
         let loop = EmbeddedEventLoop()
@@ -122,7 +132,7 @@ struct BusyLoopTests {
         for round in [["1"], ["a", "2"], ["b", "3"], ["c"]] {
             loop.run()
             #expect(exchange(&done, with: []) == round)
-            loop.advanceTime(by: TurnQueue.delay)
+            loop.advanceTime(by: TurnQueue.delay + TurnQueue.turnTime * 2)
         }
     }
 
