@@ -73,7 +73,7 @@ folder(
 folder(
     "Sources/Foundation",
     [
-        module("RuntimeCore", ["CChecksum", "CZlib", heap]),
+        module("RuntimeCore", ["CChecksum", "CLinux", "CZlib", heap]),
         module(
             "RuntimePosix",
             [

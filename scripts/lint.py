@@ -33,7 +33,7 @@ UNSEEDED = {
     ".py": r"urandom|\b(import|from) (secrets|uuid)\b|\b(Random|seed)\(\)",
     ".swift": r"SystemRandomNumberGenerator|\b(UUID|shuffled?|random|randomElement)\(\)|\.random\(in:(?!.*using:)",
 }
-UNCHECKED_LIMIT = 6
+UNCHECKED_LIMIT = 5
 LINES_MAX, LINES_WITHOUT_REASON = 1000, 500
 COLUMNS = 100
 

@@ -1,9 +1,11 @@
-//  The locks of this program: values behind a mutex or a readers-writer lock of the C library.
+//  The locks of this program: values behind a mutex or a readers-writer lock of the C library, and
+//  its semaphore.
 //
 //  `Synchronization.Mutex` of Swift 6.3 is a futex with priority inheritance. The kernel passes it
 //  from one sleeping thread to the next, which makes it ten times slower with sixteen threads
 //  (swiftlang/swift, issue 88440). SwiftNIO's `NIOLockedValueBox` takes no noncopyable values.
 
+import CLinux
 import Glibc
 
 /// A value that one thread at a time may use. The lock is not recursive.
@@ -65,6 +67,28 @@ package struct ReadWriteLocked<Value: ~Copyable>: ~Copyable, Sendable {
     }
 }
 
+/// A counting semaphore that begins at 0. Unlike that of Dispatch, it times out by the monotonic
+/// clock.
+package struct Semaphore: ~Copyable, Sendable {
+    private let storage = LockStorage(())
+
+    package init() { sem_init(storage.lock.semaphore, 0, 0) }
+
+    package func post() { sem_post(storage.lock.semaphore) }
+
+    /// Waits for a `post`, or until a signal interrupts the thread.
+    ///
+    /// - Parameter end: the time limit in nanoseconds of the monotonic clock; `nil` for none.
+    package func wait(until end: UInt64?) {
+        guard let end else {
+            sem_wait(storage.lock.semaphore)
+            return
+        }
+        var deadline = timespec(tv_sec: Int(end / 1_000_000_000), tv_nsec: Int(end % 1_000_000_000))
+        sem_clockwait(storage.lock.semaphore, CLOCK_MONOTONIC, &deadline)
+    }
+}
+
 /// A lock and its value in one allocation, whose address never changes.
 ///
 /// Sendable because its owners use `value` only while they hold `lock`.
@@ -86,8 +110,8 @@ struct LockStorage<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
     }
 }
 
-/// The memory of a lock of either kind, followed by that of its value. On Linux such a lock holds
-/// no other resource, so it needs no call of `pthread_mutex_destroy`.
+/// The memory of a lock of any kind, followed by that of its value. On Linux such a lock holds no
+/// other resource, so it needs no call of `pthread_mutex_destroy`.
 @usableFromInline
 struct PosixLock {
     /// The lock has a cache line of its own, so that taking it does not slow down the threads that
@@ -147,6 +171,8 @@ struct PosixLock {
         pthread_rwlock_unlock(rwlock)
         HeldLocks.removeLast()
     }
+
+    fileprivate var semaphore: UnsafeMutablePointer<sem_t> { .init(OpaquePointer(memory)) }
 
     private func check(_ code: Int32) {
         precondition(code == 0, "this thread has the lock already")

@@ -1,7 +1,5 @@
 //  Lets a thread sleep until another thread wakes it or a time limit ends.
 
-import CLinux
-import Glibc
 import RuntimeCore
 import Synchronization
 
@@ -18,33 +16,19 @@ final class ThreadWaker: Sendable {
         case woken
     }
 
-    /// The semaphore is allocated on the heap, because it must not move. Any thread may use it.
-    private nonisolated(unsafe) let semaphore = UnsafeMutablePointer<sem_t>.allocate(capacity: 1)
+    private let semaphore = Semaphore()
     private let state = Atomic(State.running)
-
-    init() { sem_init(semaphore, 0, 0) }
-
-    deinit {
-        sem_destroy(semaphore)
-        semaphore.deallocate()
-    }
 
     /// Sleeps until `wake`, at most for `nanoseconds`; `nil` for no limit. Returns at once if
     /// `wake` was called since the last return, and may return early without a reason.
     func sleep(nanoseconds: UInt64?) {
         defer { _ = state.exchange(.running, ordering: .sequentiallyConsistent) }
         if state.exchange(.sleeping, ordering: .sequentiallyConsistent) == .woken { return }
-        guard let nanoseconds else {
-            sem_wait(semaphore)
-            return
-        }
-        let end = SystemClock().monotonic().nanoseconds + nanoseconds
-        var deadline = timespec(tv_sec: Int(end / 1_000_000_000), tv_nsec: Int(end % 1_000_000_000))
-        sem_clockwait(semaphore, CLOCK_MONOTONIC, &deadline)
+        semaphore.wait(until: nanoseconds.map { SystemClock().monotonic().nanoseconds + $0 })
     }
 
     func wake() {
         guard state.exchange(.woken, ordering: .sequentiallyConsistent) == .sleeping else { return }
-        sem_post(semaphore)
+        semaphore.post()
     }
 }
