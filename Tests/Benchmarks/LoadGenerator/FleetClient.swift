@@ -70,7 +70,13 @@ final class FleetClient {
     }
 
     func wake() throws {
-        if isEstablished { return try exchange(sendRequests) }
+        if isEstablished {
+            return try exchange { connection in
+                // A client with its own processor would have read a response before any retry.
+                try connection.read()
+                try sendRequests(on: connection)
+            }
+        }
         if socket == nil, fleet.connecting.count == fleet.connectingMax { return }
         if socket != nil { fleet.failedHandshakes += 1 }
         try reconnect()
