@@ -9,8 +9,9 @@ import RuntimeCore
 /// has ended. But between distant members that would double the latency, so slow rounds overlap.
 struct ReadIndexRounds {
     /// The age of the newest round from which another one may begin, and the most rounds that do.
+    /// Together they cover a follower's round between continents.
     private static let overlapMilliseconds: UInt64 = 10
-    private static let overlappingMax = 8
+    private static let overlappingMax = 32
 
     private struct Waiter {
         let id: UInt64

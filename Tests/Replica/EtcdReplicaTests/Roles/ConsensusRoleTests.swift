@@ -238,6 +238,18 @@ struct ConsensusRoleTests {
         #expect(bench.receive(responses[1]).confirmedReads.isEmpty)
     }
 
+    @Test("under steady reads, rounds begin throughout 300 ms without a response, but not for ever")
+    func steadyReads() {
+        let bench = ConsensusBench()
+        bench.receive(Message(.heartbeat, from: 2, term: 2))
+        let sent = (1...40 as ClosedRange<UInt64>).filter { id in
+            _ = bench.tick(afterMilliseconds: 10)
+            let outputs = bench.run([.readBarrier(id: id, expires: ConsensusBench.never)])
+            return outputs.sent.contains { $0.kind == .readIndex }
+        }
+        #expect(sent == Array(1...32))
+    }
+
     @Test("a retried ReadIndex request has a new context, and either response confirms its reads")
     func repeatedRead() {
         let bench = ConsensusBench()
