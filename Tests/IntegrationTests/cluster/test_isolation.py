@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import errno
 import os
 import pathlib
 import socket
@@ -70,7 +71,10 @@ def blocked(thread):
     seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
 
     def trace(request):
-        assert ctypes.CDLL(None, use_errno=True).ptrace(request, int(thread.name), None, None) == 0, ctypes.get_errno()
+        result = ctypes.CDLL(None, use_errno=True).ptrace(request, int(thread.name), None, None)
+        if result and request == seize and ctypes.get_errno() == errno.EPERM:
+            pytest.skip("needs the permission to use ptrace")
+        assert result == 0, ctypes.get_errno()
 
     def stop():
         trace(seize)
@@ -96,11 +100,14 @@ def test_blocked_event_loops(closing):
                        30, "all streams")
     with contextlib.ExitStack() as stack:
         for member in cluster.members:
+            groups = set()
             for thread in pathlib.Path(f"/proc/{member.pid}/task").iterdir():
                 # The groups of the clients and of the peer port. Threads of pools may end meanwhile.
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-                    if (thread / "comm").read_text().startswith(("NIO-ELT-1-", "NIO-ELT-2-")):
+                    if (group := (thread / "comm").read_text()[:10]) in ("NIO-ELT-1-", "NIO-ELT-2-"):
                         stack.enter_context(blocked(thread))
+                        groups.add(group)
+            assert len(groups) == 2
         with pytest.raises(TimeoutError):
             rawhttp.request(harness.address_of(cluster.members[0].client), "GET", "/version", timeout=5)
     assert client.put("key").header.raft_term == term

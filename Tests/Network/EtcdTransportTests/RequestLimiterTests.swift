@@ -18,17 +18,20 @@ struct RequestLimiterTests {
         var started = 0
         for _ in 0..<300 { #expect(limiter.enter(lane) { started += 1 }) }
         #expect(started == 4)
-        limiter.leave(lane)
+        limiter.leave(lane, .responded)
         #expect(started == 5)
         loop.advanceTime(by: RequestLimiter.growthInterval * 10)
         #expect(started == 15)
         // The requests time out. Only four connections are replaced, until the member responds.
-        for _ in 0..<14 { limiter.leave(lane, hasLostConnection: true) }
+        for _ in 0..<14 { limiter.leave(lane, .lostConnection) }
         loop.advanceTime(by: .seconds(10))
         #expect(started == 19)
-        limiter.leave(lane)
+        limiter.leave(lane, .unsent)
         loop.advanceTime(by: .seconds(10))
-        #expect(started == 36)
+        #expect(started == 20)
+        limiter.leave(lane, .responded)
+        loop.advanceTime(by: .seconds(10))
+        #expect(started == 37)
     }
 
     @Test("slow requests delay neither other kinds of requests nor those to another member")

@@ -107,11 +107,12 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     /// Closes a half-closed connection unless the oldest request gets its response soon. A client
     /// that waits longer, for example for an event or a lock, has most likely disconnected.
     private func closeUnlessRespondedSoon() {
-        guard closing == .no, let waiting = exchanges.first else { return }
+        let waiting = exchanges.first
+        guard closing == .no, waiting != nil || hasInputForNextTurn else { return }
         let delay = TimeAmount.milliseconds(HTTPServerLimits.halfClosedMilliseconds)
         loop.eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in
             guard let self, closing == .no else { return }
-            if exchanges.first === waiting, waiting.state == .waiting, channelIsWritable {
+            if exchanges.first === waiting, waiting?.state == .waiting, channelIsWritable {
                 closeNow()
             } else {
                 closeUnlessRespondedSoon()

@@ -120,7 +120,7 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         if phase == .lookingUp { holdsRead = true } else { context.read() }
     }
 
-    var idleChannel: (any Channel)? { gate.isWaiting || gate.isComplete ? nil : context?.channel }
+    var idleChannel: (any Channel)? { gate.isIdle ? context?.channel : nil }
 
     func flush() {}
     func drain() { closeNow() }

@@ -12,6 +12,9 @@ final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundOut = ByteBuffer
     typealias OutboundIn = ByteBuffer
 
+    /// The time that a distant client may need to respond to the first step.
+    private static let responseTime = TimeAmount.seconds(1)
+
     private let loop: ListenerLoop
     private var context: ChannelHandlerContext?
     /// The input that waits for its turn, and the events that wait behind it.
@@ -19,13 +22,20 @@ final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
     private var holdsReadComplete = false
     private var holdsInputClosed = false
     private var holdsRead = false
-    private var hasBegun = false
+    private var begunAt: NIODeadline?
     /// Set by `TLSHandshake` during the last step.
     var isComplete = false
 
     init(loop: ListenerLoop) { self.loop = loop }
 
-    var isWaiting: Bool { input != nil }
+    /// Whether the client has sent nothing, or has been given enough time to finish the handshake.
+    var isIdle: Bool {
+        if isWaiting || isComplete { return false }
+        return begunAt.map { loop.eventLoop.now - $0 >= Self.responseTime } ?? true
+    }
+
+    private var isWaiting: Bool { input != nil }
+    private var hasBegun: Bool { begunAt != nil }
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
@@ -61,9 +71,9 @@ final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
         }
         guard let input = input.take(), let context, context.channel.isActive else { return }
         // A client that has given up before the first step cannot finish, so it gets no signature.
-        if exchange(&hasBegun, with: true) || !holdsInputClosed {
-            context.fireChannelRead(wrapInboundOut(input))
-        }
+        let isWanted = hasBegun || !holdsInputClosed
+        begunAt = begunAt ?? loop.eventLoop.now
+        if isWanted { context.fireChannelRead(wrapInboundOut(input)) }
         if exchange(&holdsReadComplete, with: false) { context.fireChannelReadComplete() }
         if holdsInputClosed { context.fireUserInboundEventTriggered(ChannelEvent.inputClosed) }
         if exchange(&holdsRead, with: false) { context.read() }

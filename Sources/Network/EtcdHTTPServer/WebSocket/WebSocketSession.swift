@@ -22,6 +22,7 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
     private var firstMessageBytes: Int?
     /// Whether a fragment has been sent, and the rest of its message has not.
     private var isInsideMessage = false
+    private var inputEnded = false
 
     var onClose: (() -> Void)?
     var onWritable: (() -> Void)?
@@ -72,8 +73,15 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
             return true
         }
         isProcessing = false
+        if inputEnded, !hasInputForNextTurn { return closeNow() }
         reportHeldBytes()
         resumeReading()
+    }
+
+    /// Closes the connection, after the messages that only wait for a turn.
+    override func inputClosed() {
+        inputEnded = true
+        if closing != .no || !hasInputForNextTurn { closeNow() }
     }
 
     override var requestBytes: Int { (fragments?.readableBytes ?? 0) + (sink?.heldBytes ?? 0) }

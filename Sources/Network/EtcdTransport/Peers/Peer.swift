@@ -171,8 +171,8 @@ final class Peer: Sendable {
     }
 }
 
-/// The connections that this member opens to the peer: two streams and the probe. Use on the peer's
-/// event loop only.
+/// The connections that this member opens to the peer: two streams and the probe. Use on the Raft
+/// loop only.
 final class PeerLinks {
     private let readers: [PeerStreamReader]
     private let probe: PeerProbe

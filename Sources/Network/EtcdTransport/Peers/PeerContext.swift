@@ -110,7 +110,7 @@ enum PeerDelivery {
     }
 }
 
-/// The URLs of a peer, and which of them to try next. Use on the peer's event loop only.
+/// The URLs of a peer, and which of them to try next. Use on the Raft loop only.
 final class PeerURLs {
     private var urls: [String]
     private var picked = 0

@@ -9,7 +9,7 @@ import Raft
 import RuntimeCore
 
 /// Sends Raft messages as single POST requests. It takes messages on any thread and posts them on
-/// the peer's event loop. Several requests run at once, so messages may arrive out of order.
+/// the Raft loop. Several requests run at once, so messages may arrive out of order.
 final class PeerPipeline: Sendable {
     /// The maximum number of concurrent POST requests (etcd's value).
     static let parallelMax = 4

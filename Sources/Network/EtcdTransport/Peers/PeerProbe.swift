@@ -7,7 +7,7 @@ import NIOCore
 import Raft
 import RuntimeCore
 
-/// Requests `/raft/probing` from one peer at regular intervals. Use on the peer's event loop only.
+/// Requests `/raft/probing` from one peer at regular intervals. Use on the Raft loop only.
 final class PeerProbe {
     /// The largest clock difference without a warning (etcd's value). Larger differences make the
     /// expiry of keys unreliable.

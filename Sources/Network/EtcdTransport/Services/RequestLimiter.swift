@@ -27,6 +27,12 @@ final class RequestLimiter {
         case slow
     }
 
+    enum Outcome {
+        case responded, lostConnection
+        /// The request has expired in the queue, which says nothing about the member.
+        case unsent
+    }
+
     private final class Queue {
         /// The number of requests that may run.
         var window: Int
@@ -68,12 +74,13 @@ final class RequestLimiter {
 
     /// Ends a request. The limit falls by one if the lane is idle, or if the request has lost its
     /// connection. In that case it does not grow again until the member has responded.
-    func leave(_ lane: Lane, hasLostConnection: Bool = false) {
+    func leave(_ lane: Lane, _ outcome: Outcome) {
         guard let queue = queues[lane] else { return }
         queue.running -= 1
-        queue.isFailing = hasLostConnection
+        let isLost = outcome == .lostConnection
+        if outcome != .unsent { queue.isFailing = isLost }
         let isIdle = queue.running == 0 && queue.waiting.isEmpty
-        if isIdle || hasLostConnection { queue.window = max(windows.lowerBound, queue.window - 1) }
+        if isIdle || isLost { queue.window = max(windows.lowerBound, queue.window - 1) }
         if isIdle, queue.window == windows.lowerBound { queues[lane] = nil }
         admit(from: queue)
     }

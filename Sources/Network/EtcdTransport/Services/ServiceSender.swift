@@ -82,9 +82,12 @@ final class ServiceSender {
         _ query: PeerServiceRequest, in lane: RequestLimiter.Lane, of limiter: RequestLimiter,
         deadline: NIODeadline, done: @escaping Done
     ) {
-        let isSent = NIODeadline.now() < deadline
+        guard NIODeadline.now() < deadline else {
+            limiter.leave(lane, .unsent)
+            return done(.failure(.timeout))
+        }
         attempt(query, at: lane.member[...], deadline: deadline) { result in
-            limiter.leave(lane, hasLostConnection: isSent && (try? result.get()) == nil)
+            limiter.leave(lane, (try? result.get()) == nil ? .lostConnection : .responded)
             done(result)
         }
     }

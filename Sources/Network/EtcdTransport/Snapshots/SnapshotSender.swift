@@ -8,11 +8,10 @@ import NIOHTTP1
 import Raft
 import RuntimeCore
 
-/// Posts snapshots to one peer, on that peer's event loop. Raft sends a peer one snapshot at a
-/// time. Callable from any thread. Calls `snapshotSent` of the delegate exactly once for each
-/// snapshot.
+/// Posts snapshots to one peer, on the Raft loop. Raft sends a peer one snapshot at a time.
+/// Callable from any thread. Calls `snapshotSent` of the delegate exactly once for each snapshot.
 final class SnapshotSender: Sendable {
-    /// The uploads in progress. Confined to the peer's loop.
+    /// The uploads in progress. Confined to that loop.
     private struct Running {
         var uploads: [UInt64: Upload] = [:]
         var nextNumber: UInt64 = 0

@@ -8,8 +8,7 @@ import NIOHTTP1
 import Raft
 import RuntimeCore
 
-/// Keeps one stream from a peer open: connects, reads and reconnects. Use on the peer's event loop
-/// only.
+/// Keeps one stream from a peer open: connects, reads and reconnects. Use on the Raft loop only.
 final class PeerStreamReader: HTTPClientStreamDelegate {
     /// The maximum length of an error text; the rest is ignored.
     private static let errorResponseBytesMax = 1_024

@@ -97,6 +97,17 @@ struct BusyLoopTests {
         #expect(try client.received().hasSuffix("hello"))
     }
 
+    @Test("a request that waits for its turn at a half-close cannot then wait for ever")
+    func halfCloseBeforeTurn() throws {
+        let client = try ServedConnection()
+        try client.send(
+            "GET /costly HTTP/1.1\r\nHost: a\r\n\r\nGET /later HTTP/1.1\r\nHost: a\r\n\r\n")
+        client.endInput()
+        client.channel.embeddedEventLoop.advanceTime(
+            by: .milliseconds(3 * HTTPServerLimits.halfClosedMilliseconds))
+        #expect(client.script.seen.count == 2 && !client.isOpen)
+    }
+
     @Test("only the start of a very long list in a header is parsed")
     func longList() {
         let headers: HTTPHeaders = [

@@ -248,6 +248,9 @@ struct TLSHandshakeTests {
         let all = Locked<[String]>([])
     }
 
+    /// The beginning of a record with a ClientHello.
+    private static let startOfHello: [UInt8] = [22, 3, 1]
+
     private func settings(_ reasons: Reasons, _ directory: TemporaryDirectory) throws
         -> ListenerSettings
     {
@@ -327,6 +330,37 @@ struct TLSHandshakeTests {
         loop.drain()
         eventLoop.advanceTime(by: .seconds(1))
         #expect(channels.allSatisfy { !$0.isActive })
+    }
+
+    @Test("are closed by a full listener, but a distant client gets time for its next step")
+    func distantClient() throws {
+        let eventLoop = EmbeddedEventLoop()
+        var settings = try settings(Reasons(), TemporaryDirectory())
+        settings.closesIdleWhenFull = true
+        let loop = ListenerLoop(eventLoop: eventLoop, settings: settings)
+        let distant = try connect(loop, eventLoop)
+        try distant.receive(Self.startOfHello)
+        let silent = try connect(loop, eventLoop)
+        for isOpen in [true, false] {
+            eventLoop.advanceTime(by: .milliseconds(500))
+            loop.makeRoom()
+            #expect(distant.isActive == isOpen && !silent.isActive)
+        }
+    }
+
+    @Test("wait for their turns, and the listener learns that many do")
+    func backlog() throws {
+        let eventLoop = EmbeddedEventLoop()
+        let loop = ListenerLoop(
+            eventLoop: eventLoop, settings: try settings(Reasons(), TemporaryDirectory()))
+        let channels = try (0..<300).map { _ in try connect(loop, eventLoop) }
+        loop.turns.run(.handshake) { eventLoop.advanceTime(by: TurnQueue.turnTime) }
+        for channel in channels { try channel.receive(Self.startOfHello) }
+        #expect(loop.shared.hasHandshakeBacklog)
+        eventLoop.advanceTime(by: TurnQueue.delay)
+        #expect(!loop.shared.hasHandshakeBacklog && channels.allSatisfy(\.isActive))
+        loop.drain()
+        eventLoop.advanceTime(by: .seconds(1))
     }
 
     @Test("have a limit that grows with the memory, so that many clients can reconnect at once")

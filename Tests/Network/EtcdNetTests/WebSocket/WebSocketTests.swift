@@ -1,6 +1,7 @@
 //  WebSocket over HTTP/1.1, with valid and invalid clients. The close frames are those of etcd
 //  3.5.1.
 
+import EtcdNet
 import NIOCore
 import NIOEmbedded
 import RuntimeCore
@@ -55,6 +56,19 @@ struct WebSocketTests {
         #expect(try bytes(client) == [0x81, 0, 0x81, 4] + "four".utf8)
         #expect(socket.log == ["one", "two", "three", "", "four"])
         #expect(client.isOpen)
+    }
+
+    @Test("messages that wait for their turn arrive, although the client has closed its output")
+    func halfCloseBeforeTurn() throws {
+        let (client, socket) = try connected()
+        let loop = client.channel.embeddedEventLoop
+        client.loop.turns.run(.largeRequest) { loop.advanceTime(by: TurnQueue.turnTime) }
+        let texts = (0..<200).map { String(repeating: "\($0)", count: 50) }
+        try client.send(texts.flatMap { ClientFrame.text($0).wire })
+        client.endInput()
+        #expect(socket.log.isEmpty)
+        loop.advanceTime(by: TurnQueue.delay)
+        #expect(socket.log.starts(with: texts) && !client.isOpen)
     }
 
     @Test("frames after the handshake are kept, and lengths have three forms")
