@@ -5,6 +5,7 @@ import ctypes
 import errno
 import os
 import pathlib
+import re
 import socket
 import threading
 import time
@@ -134,6 +135,13 @@ def test_keep_alives_for_a_stalled_leader(closing):
     def check(stream):
         responses = [stream.next(60) for _ in streams[stream]]
         assert {(each.ID, each.TTL) for each in responses} == {(lease, 600) for lease in streams[stream]}
+    # Not even the first keep-alive needs a new connection, for which it would queue behind strangers.
+    probed = re.compile(rb"(?m)^etcd_network_peer_round_trip_time_seconds_count\S* [1-9]")
+    harness.eventually(lambda: probed.search(follower.request("GET", "/metrics").body), 30, "the first probe")
+    first = closing(clients[0].stream("LeaseKeepAlive"))
+    earlier = connections_to(leader.peer)
+    first.send({"ID": leases[0]})
+    assert first.next(60).TTL == 600 and connections_to(leader.peer) <= earlier
     # The follower learns that the leader runs etcd-swift.
     for stream in streams:
         send(stream)

@@ -38,10 +38,13 @@ struct PeerProbeTests {
             // Without URLs, the transport itself sends nothing.
             prober.transport.add(Member(id: 2, peerURLs: []))
             let context = try #require(prober.transport.peer(2)).context
-            context.loop.execute {
-                PeerProbe(context: context, urls: PeerURLs(peer.member.peerURLs)).probe()
-            }
+            let probe = try await context.loop.submit {
+                let probe = PeerProbe(context: context, urls: PeerURLs(peer.member.peerURLs))
+                probe.start(after: .zero)
+                return NIOLoopBound(probe, eventLoop: context.loop)
+            }.get()
             try await waitUntil { sources.withLock { $0.count == 2 && $0[0] == $0[1] } }
+            context.loop.execute { probe.value.stop() }
             for member in [prober, peer] { await member.stop() }
         }
     }

@@ -35,8 +35,8 @@ struct PeerStreamWriterTests {
             peer: remoteID, identity: testIdentity,
             members: makeDirectory([]),
             client: HTTPClient(loops: MultiThreadedEventLoopGroup.singleton), loop: loop,
-            clock: SystemClock(), delegate: RecordingDelegate(), statistics: PeerStatistics(),
-            counters: counters,
+            probeLoop: loop, clock: SystemClock(), delegate: RecordingDelegate(),
+            statistics: PeerStatistics(), counters: counters,
             activity: PeerActivity(peer: remoteID, counters: counters, logger: logger),
             disagreements: PeerDisagreements(identity: testIdentity, logger: logger),
             snapshots: SnapshotTransfers(files: MemorySnapshots()), logger: logger)

@@ -72,6 +72,6 @@ func makeTransport(
         settings: PeerTransport.Settings(
             localID: local, clusterID: clusterID, localPeerURLs: urls, serverVersion: .etcd37,
             programVersion: "0.1.0", v2Keys: { testV2Keys }),
-        members: members, client: client, loop: loop, clock: clock, delegate: delegate,
-        snapshots: snapshots, logger: logger)
+        members: members, client: client, loop: loop, probeLoop: loop, clock: clock,
+        delegate: delegate, snapshots: snapshots, logger: logger)
 }

@@ -131,11 +131,18 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
     }
 
     /// Rejects the connection, because the listener has too many handshakes and this is the oldest.
-    func evict() { reject("tls: too many handshakes in progress") }
+    func evict() { abort("tls: too many handshakes in progress") }
 
     /// Rejects the connection, because its handshake has exceeded
     /// `Limits.tlsHandshakeMilliseconds`.
-    func timeOut() { reject("tls: the handshake took too long") }
+    func timeOut() { abort("tls: the handshake took too long") }
+
+    /// Frees the descriptor at once. A stalled client would not send its close_notify either.
+    private func abort(_ reason: String) {
+        let channel = context?.channel
+        reject(reason)
+        channel?.closeAbruptly()
+    }
 
     // MARK: The client's certificate
 

@@ -12,8 +12,8 @@ final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundOut = ByteBuffer
     typealias OutboundIn = ByteBuffer
 
-    /// The time that a distant client may need to respond to the first step.
-    private static let responseTime = TimeAmount.seconds(1)
+    /// The longest round trip for which a full listener waits.
+    private static let roundTripMax = TimeAmount.milliseconds(450)
 
     private let loop: ListenerLoop
     private var context: ChannelHandlerContext?
@@ -22,7 +22,8 @@ final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
     private var holdsReadComplete = false
     private var holdsInputClosed = false
     private var holdsRead = false
-    private var begunAt: NIODeadline?
+    /// When the client should have responded to the first step; `nil` before that step.
+    private var responseDue: NIODeadline?
     /// Set by `TLSHandshake` during the last step.
     var isComplete = false
 
@@ -31,11 +32,11 @@ final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
     /// Whether the client has sent nothing, or has been given enough time to finish the handshake.
     var isIdle: Bool {
         if isWaiting || isComplete { return false }
-        return begunAt.map { loop.eventLoop.now - $0 >= Self.responseTime } ?? true
+        return responseDue.map { loop.eventLoop.now >= $0 } ?? true
     }
 
     private var isWaiting: Bool { input != nil }
-    private var hasBegun: Bool { begunAt != nil }
+    private var hasBegun: Bool { responseDue != nil }
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
@@ -72,7 +73,11 @@ final class TLSHandshakeGate: ChannelDuplexHandler, RemovableChannelHandler {
         guard let input = input.take(), let context, context.channel.isActive else { return }
         // A client that has given up before the first step cannot finish, so it gets no signature.
         let isWanted = hasBegun || !holdsInputClosed
-        begunAt = begunAt ?? loop.eventLoop.now
+        if !hasBegun {
+            // A longer wait would let strangers keep members in the kernel's queue for seconds.
+            let roundTrip = min(context.channel.roundTrip ?? Self.roundTripMax, Self.roundTripMax)
+            responseDue = loop.eventLoop.now + ConnectionLimiter.roomInterval + roundTrip * 2
+        }
         if isWanted { context.fireChannelRead(wrapInboundOut(input)) }
         if exchange(&holdsReadComplete, with: false) { context.fireChannelReadComplete() }
         if holdsInputClosed { context.fireUserInboundEventTriggered(ChannelEvent.inputClosed) }

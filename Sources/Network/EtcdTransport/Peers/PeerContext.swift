@@ -16,6 +16,8 @@ struct PeerContext: Sendable {
     let client: HTTPClient
     /// The event loop of the transport.
     let loop: any EventLoop
+    /// The event loop whose connections carry the probes.
+    let probeLoop: any EventLoop
     let clock: any Clock
     let delegate: any PeerTransportDelegate
     let statistics: PeerStatistics

@@ -9,6 +9,7 @@ import RuntimeCore
 
 /// Requests `/raft/probing` from one peer at regular intervals. Use on the Raft loop only.
 final class PeerProbe {
+    static let interval = TimeAmount.milliseconds(Int64(Limits.peerProbeMilliseconds))
     /// The largest clock difference without a warning (etcd's value). Larger differences make the
     /// expiry of keys unreliable.
     private static let driftMaxNanoseconds: UInt64 = 1_000_000_000
@@ -29,10 +30,9 @@ final class PeerProbe {
         self.urls = urls
     }
 
-    func start() {
-        let pause = TimeAmount.milliseconds(Int64(Limits.peerProbeMilliseconds))
+    func start(after delay: TimeAmount = interval) {
         let bound = NIOLoopBound(self, eventLoop: context.loop)
-        task = context.loop.scheduleRepeatedTask(initialDelay: pause, delay: pause) { _ in
+        task = context.loop.scheduleRepeatedTask(initialDelay: delay, delay: Self.interval) { _ in
             bound.value.probe()
         }
     }
@@ -44,14 +44,14 @@ final class PeerProbe {
 
     /// Sends one probe. If that has to open a connection, its time includes the handshakes, so a
     /// second probe measures the round trip.
-    func probe(isSecond: Bool = false) {
+    private func probe(isSecond: Bool = false) {
         let request = HTTPClientRequest(origin: urls.current, target: "/raft/probing")
         let start = context.clock.monotonic()
         let bound = NIOLoopBound(self, eventLoop: context.loop)
         context.client.execute(
-            request, on: context.loop,
-            timeout: .milliseconds(Int64(Limits.peerProbeMilliseconds)), maximumBody: 4 << 10
-        ).whenComplete { result in
+            request, on: context.probeLoop, timeout: Self.interval, maximumBody: 4 << 10
+        ).hop(to: context.loop).whenComplete { result in
+            guard bound.value.task != nil else { return }
             switch result {
             case .success(let response) where response.status == 200:
                 if response.hasDialled, !isSecond { return bound.value.probe(isSecond: true) }
@@ -64,7 +64,6 @@ final class PeerProbe {
 
     /// Logs the first failure, then every `probesPerWarning`th.
     private func failed(_ error: String, _ start: Instant) {
-        guard task != nil else { return }
         if failedProbes % Self.probesPerWarning == 0 {
             let took = context.clock.monotonic().nanoseconds(since: start)
             context.logger.warning(
@@ -81,9 +80,7 @@ final class PeerProbe {
     private func responded(_ body: ByteBuffer, _ start: Instant) {
         let now = context.clock.now()
         let roundTrip = now.monotonic.nanoseconds(since: start)
-        guard task != nil, let time = Self.time(in: Bytes(Array(body.readableBytesView))) else {
-            return
-        }
+        guard let time = Self.time(in: Bytes(Array(body.readableBytesView))) else { return }
         failedProbes = 0
         // The weight is that of TCP (RFC 6298).
         let smoothed = smoothedRoundTrip.map { (7 * $0 + roundTrip) / 8 } ?? roundTrip

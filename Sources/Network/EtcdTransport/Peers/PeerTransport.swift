@@ -84,15 +84,18 @@ package final class PeerTransport: Sendable {
     let deliveries = Locked<Set<MemberID>>([])
     /// The event loop of all streams, and of the other connections that the transport opens.
     let loop: any EventLoop
+    private let probeLoop: any EventLoop
     private let state = Locked(State())
     /// The counters of all peers. They are kept here, so that totals survive when a `Peer` object
     /// is replaced.
     private let counters = Locked<[MemberID: PeerCounters]>([:])
 
+    /// - Parameter probeLoop: the event loop that forwards keep-alives with `client`. The probes
+    ///   keep its connection to each peer open, so that no lease waits for a flooded peer port.
     package init(
         settings: Settings, members: MemberDirectory, client: HTTPClient,
-        loop: any EventLoop, clock: any Clock, delegate: any PeerTransportDelegate,
-        snapshots: SnapshotTransfers, logger: Logger
+        loop: any EventLoop, probeLoop: any EventLoop, clock: any Clock,
+        delegate: any PeerTransportDelegate, snapshots: SnapshotTransfers, logger: Logger
     ) {
         identity = PeerIdentity(
             localID: settings.localID, clusterID: settings.clusterID,
@@ -104,6 +107,7 @@ package final class PeerTransport: Sendable {
         self.members = members
         self.client = client
         self.loop = loop
+        self.probeLoop = probeLoop
         self.clock = clock
         self.delegate = delegate
         self.snapshots = snapshots
@@ -187,7 +191,7 @@ package final class PeerTransport: Sendable {
         return Peer(
             context: PeerContext(
                 peer: id, identity: identity, members: members, client: client, loop: loop,
-                clock: clock, delegate: delegate, statistics: statistics,
+                probeLoop: probeLoop, clock: clock, delegate: delegate, statistics: statistics,
                 counters: counters,
                 activity: PeerActivity(peer: id, counters: counters, logger: logger),
                 disagreements: disagreements, snapshots: snapshots, logger: logger),

@@ -44,6 +44,7 @@ final class MemberListeners: Sendable {
             database.keepsTooManyPages()
         }
         var peerSettings = ListenerSettings(maxConnections: shares.peers)
+        peerSettings.memoryBytes = clientSettings.memoryBytes
         // Web pages never need the peer port, so it rejects even the origins of `--cors`.
         peerSettings.origins = CORSPolicy(hosts: config.ownHosts)
         peers = try await Listeners.open(

@@ -18,6 +18,6 @@ struct MemberLoops: Sendable {
     /// Closes the open channels and ends the threads. The order lets each loop still report to
     /// those that wait for it.
     func shutdown() async {
-        for loops in [raft, peers, clients] { try? await loops.shutdown() }
+        for loops in [peers, raft, clients] { try? await loops.shutdown() }
     }
 }

@@ -199,7 +199,8 @@ struct MemberStart: AdmissionHost {
                 v2Keys: {
                     V2KeysCopy(lastChange: v2State.lastChange, isCurrent: v2State.isCurrent)
                 }, lineage: { [v3 = member.v3] in v3.lineageID }),
-            members: replica.members, client: client, loop: loops.raft.next(), clock: clock,
+            members: replica.members, client: client, loop: loops.raft.next(),
+            probeLoop: loops.peers.next(), clock: clock,
             delegate: PeerInbox(mailboxes: mailboxes, removed: onRemoval),
             snapshots: SnapshotTransfers(
                 files: SnapshotDirectory(

@@ -1,5 +1,6 @@
 //  Listeners and the HTTP client with TLS, on real sockets.
 
+import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
@@ -294,10 +295,8 @@ struct TLSHandshakeTests {
         eventLoop.advanceTime(by: .milliseconds(1))
         let reason = "tls: the handshake took too long"
         #expect(reasons.all.withLock { $0 } == [reason])
-        // The library may wait for the other side's close_notify.
-        eventLoop.advanceTime(by: .seconds(1))
         #expect(!channel.isActive)
-        eventLoop.advanceTime(by: .milliseconds(999))
+        eventLoop.advanceTime(by: .milliseconds(1_999))
         #expect(later.isActive && reasons.all.withLock { $0 } == [reason])
         eventLoop.advanceTime(by: .milliseconds(1))
         #expect(reasons.all.withLock { $0 } == [reason, reason])
@@ -318,7 +317,6 @@ struct TLSHandshakeTests {
         #expect(
             reasons.all.withLock { $0 }
                 == Array(repeating: "tls: too many handshakes in progress", count: 3))
-        eventLoop.advanceTime(by: .seconds(1))
         #expect(channels.prefix(3).allSatisfy { !$0.isActive })
         #expect(channels.dropFirst(3).allSatisfy { $0.isActive })
         // A listener without room for connections keeps fewer, and closes a few at a time.
