@@ -45,12 +45,9 @@ final class PeerProbe {
     /// Sends one probe. If that has to open a connection, its time includes the handshakes, so a
     /// second probe measures the round trip.
     private func probe(isSecond: Bool = false) {
-        let request = HTTPClientRequest(origin: urls.current, target: "/raft/probing")
         let start = context.clock.monotonic()
         let bound = NIOLoopBound(self, eventLoop: context.loop)
-        context.client.execute(
-            request, on: context.probeLoop, timeout: Self.interval, maximumBody: 4 << 10
-        ).hop(to: context.loop).whenComplete { result in
+        Self.request(to: urls.current, context).hop(to: context.loop).whenComplete { result in
             guard bound.value.task != nil else { return }
             switch result {
             case .success(let response) where response.status == 200:
@@ -60,6 +57,16 @@ final class PeerProbe {
             case .failure(let error): bound.value.failed("\(error)", start)
             }
         }
+    }
+
+    /// Sends the request of a probe. Its connection stays open for other requests of that loop.
+    @discardableResult
+    static func request(to url: String, _ context: PeerContext)
+        -> EventLoopFuture<HTTPClientResponse>
+    {
+        context.client.execute(
+            HTTPClientRequest(origin: url, target: "/raft/probing"), on: context.probeLoop,
+            timeout: interval, maximumBody: 4 << 10)
     }
 
     /// Logs the first failure, then every `probesPerWarning`th.

@@ -102,6 +102,8 @@ final class PeerStreamReader: HTTPClientStreamDelegate {
             PeerStreamDecoder(kind, local: context.identity.localID, remote: context.peer))
         startReadTimer(stream)
         context.activity.streamStarted(at: context.clock.monotonic())
+        // Opens the connection for keep-alives, without waiting for the next probe.
+        if kind == .message { PeerProbe.request(to: url, context) }
         context.logger.info(
             "established TCP streaming connection with remote peer",
             metadata: [
