@@ -329,6 +329,10 @@ package struct SimulationPlan: Sendable {
             preVote = false
             restartsQuickly = true
             latencyMicrosecondsMax = 150_000
+            // Both can win only while their Raft logs are equally long, so nobody writes.
+            clientCount = 0
+            kv.clients = 0
+            kv.watchers = 0
         case .expiresEarly?, .skipsAnEntry?, .readsWithoutBarrier?, nil: break
         case .writesBareRequests?, .staysWritable?, .keepsStaleKeys?:
             releases = ReleasePlan.drawMixed(&random)
