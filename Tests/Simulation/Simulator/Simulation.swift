@@ -419,6 +419,8 @@ package struct Simulation {
         guard cluster.hasStarted(\.isResponsive) else { return false }
         let members = participants
         if members.contains(where: { $0.process!.v3State.store.hasCompaction }) { return false }
+        // A membership change is complete only when Raft has reported the new configuration.
+        if members.contains(where: { $0.process!.v3State.holdsCommits }) { return false }
         let statuses = members.map { $0.process!.replica.status }
         guard let first = statuses.first, statuses.contains(where: { $0.raftState == .leader })
         else {
