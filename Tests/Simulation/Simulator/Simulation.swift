@@ -423,9 +423,7 @@ package struct Simulation {
         if members.contains(where: { $0.process!.v3State.holdsCommits }) { return false }
         let statuses = members.map { $0.process!.replica.status }
         guard let first = statuses.first, statuses.contains(where: { $0.raftState == .leader })
-        else {
-            return false
-        }
+        else { return false }
         return statuses.allSatisfy {
             $0.leader != .none && $0.applied == first.applied && $0.committed == $0.applied
                 && $0.term == first.term
