@@ -54,6 +54,9 @@ package final class V3ReadState: Sendable {
     /// Clears `isCopy`. The change is durable with the next commit.
     package func confirmCopy() { lineageRecord.withLock { $0.isCopy = false } }
 
+    /// The last entry that etcd has applied to this database; 0 if etcd has never used it.
+    package var lastEntryOfEtcd: LogIndex { lineageRecord.withLock { $0.lastEntryOfEtcd } }
+
     /// The release whose schema the database has; `nil` until it is known.
     package var schemaVersion: SemanticVersion? { schema.withLock { $0 } }
 

@@ -58,6 +58,19 @@ extension ApplyRole {
         }
     }
 
+    /// Drops the entries from the Raft log that a peer might apply with another result than this
+    /// member has, so that the peer gets a snapshot instead (Ordering.md, *entries of etcd*).
+    mutating func closeEntriesOfEtcd(_ outputs: inout [ApplyOutput]) {
+        var last = v3.views.lastEntryOfEtcd
+        // An older etcd may join. An empty member needs the first entry, and no other member does.
+        if let version = members.clusterRelease, version >= .etcd33, version < .etcd37 {
+            last = max(last, 1)
+        }
+        guard min(last, appliedIndex) > closedIndex else { return }
+        closedIndex = min(last, appliedIndex)
+        outputs.append(.consensus(.closeLog(closedIndex)))
+    }
+
     mutating func respondToSnapshotRequest(
         _ peer: MemberID, now: Instant, _ outputs: inout [ApplyOutput]
     ) {

@@ -84,6 +84,8 @@ package struct ApplyRole: Role {
     var appliedIndex: LogIndex
     var appliedTerm: Term
     var snapshots: SnapshotSchedule
+    /// The last entry that `closeEntriesOfEtcd` has dropped from the Raft log.
+    var closedIndex = LogIndex(0)
     var v2Records = V2KeysRecords()
     /// The last entry that the restored v2 store contains; `nil` after it has been applied.
     var v2ReplayEnd: LogIndex?
@@ -333,6 +335,7 @@ package struct ApplyRole: Role {
             if v2ReplayEnd == appliedIndex { finishV2Replay() }
         }
         outputs.append(.consensus(.applied(appliedIndex)))
+        closeEntriesOfEtcd(&outputs)
         releaseReads()
         saveIfDue(now.monotonic, &outputs)
     }

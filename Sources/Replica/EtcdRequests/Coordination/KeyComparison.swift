@@ -41,8 +41,8 @@ package struct KeyComparison: CoordinatedProcedure {
         differs, and run `etcd-swift recover --from peers --data-dir DIRECTORY` on it to replace \
         its keys; otherwise see troubleshooting.md#corruption-and-data-inconsistency
         """
-    /// A member that rejoins may replay the Raft log, and would then differ again.
-    private static let choicesAfterDispute: Logger.MetadataValue = """
+    /// A leader that runs etcd may let a member that rejoins replay the Raft log, and differ again.
+    private static let choicesBesideEtcd: Logger.MetadataValue = """
         nothing is repaired automatically. Releases of etcd apply some entries differently, and \
         further writes may reach only some members; follow migration.md#members-have-diverged now
         """
@@ -319,11 +319,10 @@ package struct KeyComparison: CoordinatedProcedure {
 
     private func report(_ wrong: [MemberID], _ summary: String, _ details: Logger.Metadata) {
         let names = wrong.compactMap { handler.members.member($0)?.name }
-        let mayBeDisputed = isBesideEtcd || !handler.v3.disputes.latest.isEmpty
         var metadata = details
         metadata["member-ids"] = "\(wrong)"
         metadata["members"] = "\(names.joined(separator: ","))"
-        metadata["recommended"] = mayBeDisputed ? Self.choicesAfterDispute : Self.choices
+        metadata["recommended"] = isBesideEtcd ? Self.choicesBesideEtcd : Self.choices
         logger.error("found data inconsistency; \(summary)", metadata: metadata)
     }
 

@@ -162,6 +162,8 @@ package struct LineageRecord: Sendable {
     var isCopy = false
     /// Whether the applied index in the record matched that of the database when it was read.
     package private(set) var isCurrent = false
+    /// The last entry that etcd has applied to this database; 0 if etcd has never used it.
+    private(set) var lastEntryOfEtcd = LogIndex(0)
 
     /// Reads the record. The lineage ID is unknown if the applied index has changed without the
     /// record: etcd has then used the database, and may have restored it or missed a change.
@@ -169,9 +171,12 @@ package struct LineageRecord: Sendable {
         let text = backend.get(DatabaseRecords.meta, key: Lineage.key)?.text ?? ""
         let words = text.split(separator: " ")
         let numbers = words.dropFirst().compactMap { UInt64($0) }
-        guard numbers.count == 7 else { return }
-        isCurrent = numbers[0] == DatabaseRecords.appliedIndex(in: backend).rawValue
+        let applied = DatabaseRecords.appliedIndex(in: backend)
+        lastEntryOfEtcd = applied
+        guard numbers.count >= 7 else { return }
+        isCurrent = numbers[0] == applied.rawValue
         if isCurrent {
+            lastEntryOfEtcd = LogIndex(numbers.dropFirst(7).first ?? 0)
             lineage = Lineage(
                 id: LineageID(text: words[0]), idIndex: LogIndex(numbers[1]),
                 term: Term(numbers[2]),
@@ -181,17 +186,14 @@ package struct LineageRecord: Sendable {
         isCopy = numbers[6] != 0
     }
 
-    init(_ lineage: Lineage = Lineage(), isCopy: Bool = false) {
-        self.lineage = lineage
-        self.isCopy = isCopy
-    }
+    init() {}
 
     /// Adds the record to the next commit, whose applied index is `applied`.
     func write(at applied: LogIndex, in backend: Backend) {
         let numbers: [UInt64] = [
             applied.rawValue, lineage.idIndex.rawValue, lineage.term.rawValue,
             lineage.awaitsMark ? 1 : 0, UInt64(lineage.branch.value), lineage.branch.index,
-            isCopy ? 1 : 0,
+            isCopy ? 1 : 0, lastEntryOfEtcd.rawValue,
         ]
         let text = ([lineage.id.text] + numbers.map { "\($0)" }).joined(separator: " ")
         backend.put(DatabaseRecords.meta, key: Lineage.key, value: Bytes(text))
@@ -199,8 +201,9 @@ package struct LineageRecord: Sendable {
 
     /// Marks a database as received from a peer. The mark is durable with the next commit.
     package static func markCopy(_ backend: Backend) {
-        LineageRecord(LineageRecord(in: backend).lineage, isCopy: true)
-            .write(at: DatabaseRecords.appliedIndex(in: backend), in: backend)
+        var record = LineageRecord(in: backend)
+        record.isCopy = true
+        record.write(at: DatabaseRecords.appliedIndex(in: backend), in: backend)
     }
 }
 

@@ -70,7 +70,7 @@ extension Diagnosis {
                 ? $0.hash?.header?.revision : nil
         }
         if let finding = keys
-            ?? difference(in: "etcd_debugging_auth_revision", authSubject, measured)
+            ?? difference(in: "etcd_debugging_auth_revision", "auth revisions", measured)
         {
             return [finding]
         }
@@ -84,8 +84,6 @@ extension Diagnosis {
             difference(of: hasMajority ? ids : [], "keys or auth revisions", evidence, measured)
         ]
     }
-
-    private static let authSubject = "auth revisions"
 
     /// Compares a revision among the members at which it has stayed the same between the two
     /// readings, although they have applied all entries that were committed at the first one.
@@ -133,8 +131,9 @@ extension Diagnosis {
             minority.isEmpty
             ? "members have different \(subject), and no majority agrees"
             : "the \(subject) of \(titles) differ from those of the majority"
-        // A member that rejoins may replay an entry on which the two programs disagree.
-        if Set(measured.responding.map(\.runsEtcd)).count > 1 || subject == authSubject {
+        // A leader that runs etcd may let a member that rejoins replay the Raft log, and differ
+        // again. `KeyComparison` gives the same two pieces of advice.
+        if measured.responding.contains(where: \.runsEtcd) {
             return Finding(
                 .problem, "contents-differ", summary, evidence: evidence,
                 step: "further writes may reach only some members; follow "
