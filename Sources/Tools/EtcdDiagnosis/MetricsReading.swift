@@ -25,6 +25,8 @@ struct MetricsReading: Sendable {
     private(set) var serverVersion: String?
     /// The IDs of the connected peers; `nil` if the metrics name no peer at all.
     private(set) var activePeers: Set<UInt64>?
+    /// The peers that have no open stream which they have dialled to this member.
+    private(set) var peersWithoutStream: Set<UInt64> = []
     /// The peers whose data has another lineage, each with a summary of its keys and revision.
     private(set) var otherLineages: [(member: String, dataSummary: String)] = []
     /// The members whose keys differed from the majority's in the last periodic comparison.
@@ -65,6 +67,8 @@ struct MetricsReading: Sendable {
         case "etcd_network_active_peers":
             activePeers = activePeers ?? []
             if let peer = id("Remote"), value > 0 { activePeers?.insert(peer) }
+        case "etcd_swift_peer_has_connected":
+            if let peer = id("member_id"), value == 0 { peersWithoutStream.insert(peer) }
         case "etcd_swift_other_history":
             if let member = label("member") { otherLineages.append((member, label("holds") ?? "")) }
         case "etcd_swift_hash_mismatch":

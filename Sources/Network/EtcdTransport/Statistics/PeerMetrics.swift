@@ -46,6 +46,10 @@ package enum PeerMetrics {
                 let isActive = transport.activeSince(peer.id) != nil
                 return ("Local=\"\(local)\",Remote=\"\(peer.id)\"", isActive ? 1 : 0)
             })
+        text.family(
+            "etcd_swift_peer_has_connected",
+            "1 if the peer has an open stream that it has dialled to this member.", type: "gauge",
+            traffic.map { ("member_id=\"\($0.id)\"", transport.link(to: $0.id).inbound ? 1 : 0) })
         family("sent_bytes_total", "The total number of bytes sent to peers.", "To") {
             $0.sentBytes
         }

@@ -8,23 +8,33 @@ extension Diagnosis {
     /// other.
     static let brokenLinks: Rule = { measured in
         let members = measured.responding
-        func isCut(_ from: Measurements.Member, _ to: Measurements.Member) -> Bool {
-            guard let metrics = from.metrics, let latest = metrics.latest.activePeers else {
-                return false
+        /// Returns the metric that shows that `from` cannot connect to `to`, if one does.
+        func cut(_ from: Measurements.Member, _ to: Measurements.Member) -> String? {
+            if let metrics = from.metrics, metrics.latest.activePeers?.contains(to.id) == false,
+                metrics.earlier.activePeers?.contains(to.id) != true
+            {
+                return "etcd_network_active_peers"
             }
-            return !latest.contains(to.id) && metrics.earlier.activePeers?.contains(to.id) != true
+            // etcd also counts a peer as active if only the peer can connect.
+            guard from.runsEtcd, let metrics = to.metrics,
+                metrics.latest.peersWithoutStream.contains(from.id),
+                metrics.earlier.peersWithoutStream.contains(from.id)
+            else { return nil }
+            return "etcd_swift_peer_has_connected"
         }
         return members.indices.flatMap { place in
             members[(place + 1)...].compactMap { other -> Finding? in
                 let one = members[place]
-                let cut = [(one, other), (other, one)].filter { isCut($0.0, $0.1) }
-                guard let (from, to) = cut.first else { return nil }
+                let cuts = [(one, other), (other, one)].compactMap { from, to in
+                    cut(from, to).map { (from, to, $0) }
+                }
+                guard let (from, to, metric) = cuts.first else { return nil }
                 return Finding(
                     one.isLearner || other.isLearner ? .warning : .problem, "peers-disconnected",
                     "\(from.title) cannot reach \(to.title)"
-                        + (cut.count == 2 ? ", and \(to.title) cannot reach \(from.title)" : ""),
+                        + (cuts.count == 2 ? ", and \(to.title) cannot reach \(from.title)" : ""),
                     evidence: "\(from.title) has no connection to "
-                        + "\(to.peerURLs.joined(separator: ",")) (etcd_network_active_peers)",
+                        + "\(to.peerURLs.joined(separator: ",")) (\(metric))",
                     next: .log(matching: "-i peer", member: from.title))
             }
         }
