@@ -39,21 +39,27 @@ package struct MemberTLS: Sendable {
                 &clientSettings, "client", hosts: config.listenClientURLs.map(\.host))
         }
         logSettings("client", clientSettings, logger)
-        let isSecure = [
-            config.listenClientURLs, config.listenClientHTTPURLs, config.listenMetricsURLs,
-        ].joined().contains(where: \.scheme.isSecure)
-        var peerOptions = TLSOptions(peerSettings)
-        peerOptions.dials = true
+        return MemberTLS(
+            client: servesClientsWithTLS(config)
+                ? try context(TLSOptions(clientSettings), "client", logger) : nil,
+            peer: try context(peerOptions(peerSettings, config), "peer", logger), config: config,
+            rejections: TLSRejectionLog(logger: logger))
+    }
+
+    static func servesClientsWithTLS(_ config: ServerConfig) -> Bool {
+        [config.listenClientURLs, config.listenClientHTTPURLs, config.listenMetricsURLs]
+            .joined().contains(where: \.scheme.isSecure)
+    }
+
+    static func peerOptions(_ settings: TLSSettings, _ config: ServerConfig) -> TLSOptions {
+        var options = TLSOptions(settings)
+        options.dials = true
         // As in etcd: members found by DNS must have a certificate for the domain, unless a CA is
         // configured.
-        if case .records(let domain, _) = config.discovery, peerOptions.trustedCAFile.isEmpty {
-            peerOptions.dialledServerName = domain
+        if case .records(let domain, _) = config.discovery, options.trustedCAFile.isEmpty {
+            options.dialledServerName = domain
         }
-        return MemberTLS(
-            client: isSecure
-                ? try context(TLSOptions(clientSettings), "client", logger) : nil,
-            peer: try context(peerOptions, "peer", logger), config: config,
-            rejections: TLSRejectionLog(logger: logger))
+        return options
     }
 
     /// Logs the TLS settings of one side, `client` or `peer`, if they name a certificate.

@@ -139,7 +139,7 @@ package enum Daemon {
     }
 
     static var host: ConfigHost {
-        ConfigHost(
+        var host = ConfigHost(
             defaultAddress: HostAddresses.ofDefaultRoute,
             // If the directory cannot be read, assume that it has a WAL. Validation then does not
             // demand bootstrap settings, and the startup reports the real error.
@@ -149,5 +149,7 @@ package enum Daemon {
             }, invalidVariables: ProcessEnvironment.entries.filter { !$0.contains("=") },
             resolve: HostAddresses.resolve, sharesAuthority: SharedAuthority.exists,
             container: Platform.current == .host ? nil : MountedFiles())
+        host.checkCertificates = MemberTLS.problems
+        return host
     }
 }

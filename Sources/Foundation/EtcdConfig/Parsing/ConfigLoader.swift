@@ -115,8 +115,9 @@ package enum ConfigLoader {
     ) -> ConfigOutcome {
         let validation = ConfigValidation(sources, host: host)
         let config = validation.config
-        let problems = validation.problems
-        let isGood = !problems.contains { $0.severity == .error }
+        var problems = validation.problems
+        var isGood: Bool { !problems.contains { $0.severity == .error } }
+        if purpose == .check, isGood { problems += host.checkCertificates(config) }
         let details =
             ConfigReport.problems(problems, validation.settings)
             + validation.settings.hidingSecrets(in: ConfigReport.warnings(validation.notices))

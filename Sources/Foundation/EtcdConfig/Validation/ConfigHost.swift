@@ -17,6 +17,9 @@ package struct ConfigHost {
     package var sharesAuthority: (_ issuers: String, _ trusted: String) -> Bool
     /// The files of the container; `nil` if the program does not run in our container image.
     package var container: (any ContainerFiles)?
+    /// Returns the problems of the TLS files that a valid configuration names. Only `config check`
+    /// calls it, because a startup loads these files itself.
+    package var checkCertificates: (ServerConfig) -> [ConfigProblem] = { _ in [] }
 
     package init(
         defaultAddress: @escaping () -> String? = { nil },

@@ -32,6 +32,11 @@ struct CertificateVerifier: Sendable {
         self.trusted = trusted
     }
 
+    /// Returns whether a trusted CA has the name of the certificate's issuer.
+    func hasIssuer(of certificate: X509Certificate) -> Bool {
+        authorities[certificate.issuer] != nil
+    }
+
     /// Throws unless the first certificate of `presented` is trusted.
     ///
     /// - Parameters:
