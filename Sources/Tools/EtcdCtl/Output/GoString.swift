@@ -8,18 +8,29 @@ enum GoString {
         output.append(UInt8(ascii: "\""))
         var rest = text.array[...]
         while let first = rest.first {
-            let scalar = (1...4).lazy.compactMap { length in
-                String(validating: rest.prefix(length), as: UTF8.self)?.unicodeScalars.first
-            }.first
-            if let scalar {
+            if first >= 0xC2, let scalar = firstScalar(of: rest) {
                 output += escaped(scalar).utf8
-                rest = rest.dropFirst(UTF8.width(scalar))
+                rest.removeFirst(UTF8.width(scalar))
             } else {
-                output += "\\x\(String(first, radix: 16, width: 2))".utf8
-                rest = rest.dropFirst()
+                for byte in singleBytes[Int(first)] { output.append(byte) }
+                rest.removeFirst()
             }
         }
         output.append(UInt8(ascii: "\""))
+    }
+
+    /// The quoted form of each byte that is not part of a longer UTF-8 sequence.
+    private static let singleBytes: [[UInt8]] = (UInt8.min ... .max).map { byte in
+        let hexadecimal = "\\x\(String(byte, radix: 16, width: 2))"
+        return Array((byte < 0x80 ? escaped(Unicode.Scalar(byte)) : hexadecimal).utf8)
+    }
+
+    /// Returns the character at the start of `text`; `nil` if it is not valid UTF-8.
+    private static func firstScalar(of text: ArraySlice<UInt8>) -> Unicode.Scalar? {
+        var bytes = text.makeIterator()
+        var decoder = UTF8()
+        guard case .scalarValue(let scalar) = decoder.decode(&bytes) else { return nil }
+        return scalar
     }
 
     private static func escaped(_ scalar: Unicode.Scalar) -> String {
