@@ -186,7 +186,7 @@ package struct Admission: Procedure {
     private func stop(_ reason: StopReason) -> ProcedureStep<Query, Outcome> {
         // Errors are ignored: without this mark, `recover --if-removed` just leaves the files in
         // place.
-        if reason.isRemoval { try? local.update { $0.wasRemoved = true } }
+        if reason.isRemoval { try? local.markRemoved() }
         return .finish(.stop(reason))
     }
 

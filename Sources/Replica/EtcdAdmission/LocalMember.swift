@@ -209,12 +209,18 @@ package final class LocalMember: Sendable {
         return try withLockedFiles(body)
     }
 
-    /// Changes the record durably. Touches no file if the record stays the same.
+    /// Changes the record durably. Touches no file if the record stays the same. Throws if the
+    /// member's files were open and have been deleted, because their directory must stay gone.
     func update(_ change: (inout AdmissionRecord) -> Void) throws {
         var changed = record
         change(&changed)
-        if changed != record { try withLockedFiles { try $0.update(change) } }
+        if changed == record { return }
+        if opened != nil { _ = try fileSystem.list(files.directory.member) }
+        try withLockedFiles { try $0.update(change) }
     }
+
+    /// Records that the member was removed from its cluster (`RepairFiles.markRemoved`).
+    func markRemoved() throws { try withLockedFiles { try $0.markRemoved() } }
 
     private func withLockedFiles<Value: Sendable>(_ body: (RepairFiles) throws -> Value) rethrows
         -> Value

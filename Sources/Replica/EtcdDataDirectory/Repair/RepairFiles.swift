@@ -64,6 +64,23 @@ package struct RepairFiles: Sendable {
         try record.write(to: directory, in: files)
     }
 
+    /// Records the removal of the member, unless its files are gone or are being deleted.
+    /// `kubeadm reset` deletes them right after the removal, and its next join needs an empty
+    /// directory.
+    package func markRemoved() throws(FileError) {
+        var hasFiles: Bool {
+            (try? Bootstrap.hasWAL(directory, in: files)) == true
+                && !StoredDatabase.isMissing(in: directory, files)
+        }
+        guard hasFiles else { return }
+        try update { $0.wasRemoved = true }
+        if hasFiles { return }
+        // The deletion has begun during the write, and may have missed the new file. Deleting the
+        // directory fails unless it is empty.
+        try files.remove(directory.admission)
+        try files.remove(directory.member)
+    }
+
     package func origin() -> RepairOrigin { RepairOrigin(directory, in: files) }
 
     /// Completes an interrupted step. Call it at every startup, before any other file is read.

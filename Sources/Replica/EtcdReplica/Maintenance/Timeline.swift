@@ -35,6 +35,9 @@ package final class Timeline: Sendable {
         var savedRevision: Int64?
         var observationsUntilRetry = 0
         var isSaving = false
+        /// Whether the file has existed. It is never created again, because that would disturb the
+        /// deletion of the data directory.
+        var hasHadFile = false
     }
 
     private let path: String
@@ -52,7 +55,9 @@ package final class Timeline: Sendable {
         let content = (try? files.contents(of: path)) ?? []
         let marks = content.withUnsafeBytes { Timeline.marks(in: $0) }
         state = Locked(
-            State(marks: marks, savedCount: marks.count, savedRevision: marks.last?.revision))
+            State(
+                marks: marks, savedCount: marks.count, savedRevision: marks.last?.revision,
+                hasHadFile: !content.isEmpty))
     }
 
     private static func marks(in file: UnsafeRawBufferPointer) -> [RevisionTime] {
@@ -138,8 +143,10 @@ package final class Timeline: Sendable {
                 state.observationsUntilRetry = Self.retryObservations
             }
         }
-        let file = try files.open(path, .readWriteCreate, permissions: 0o600)
+        let mode: FileOpenMode = state.withLock { $0.hasHadFile } ? .readWrite : .readWriteCreate
+        let file = try files.open(path, mode, permissions: 0o600)
         defer { file.close() }
+        state.withLock { $0.hasHadFile = true }
         let offset = work.start * Self.recordBytes
         let bytes = work.marks.flatMap { Self.record($0) }
         // Discarded marks must not follow the new ones.

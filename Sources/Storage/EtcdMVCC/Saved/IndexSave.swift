@@ -106,6 +106,8 @@ package struct IndexSave: Sendable {
         let path = files.path(id)
         var output: [UInt8] = []
         if bytes == 0 {
+            // Fails if the data directory has been deleted, which must not be created again.
+            _ = try files.fileSystem.list(parentPath(of: files.directory))
             try files.fileSystem.createDirectory(files.directory, permissions: 0o700)
             output = IndexFile.header(id)
             crc = output.withUnsafeBytes { CRC32C.extend(0, with: $0) }
