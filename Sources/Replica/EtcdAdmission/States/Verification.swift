@@ -145,13 +145,16 @@ struct Verification: AdmissionState {
             situation = .copy
             reason = round.copyError(of: opened, at: place).description
         case .foreign:
-            let url = round.settings.peerURLs.first { !$0.contains("//localhost:") } ?? "URL"
+            // The default URL is of no use to other machines.
+            let own = round.settings.peerURLs
+            let isLocal = own.allSatisfy { $0.contains("//localhost:") }
+            let urls = isLocal ? "URL" : own.joined(separator: ",")
             situation = .moved
             let title = opened.cluster.member(opened.id)?.title ?? "\(opened.id)"
             reason =
                 "the data directory is that of member \(title), but this process has neither its "
                 + "name nor its address. If that member has moved here, run etcdctl member "
-                + "update \(opened.id) --peer-urls=\(url)"
+                + "update \(opened.id) --peer-urls=\(urls)"
         }
         var notice = Notice(
             situation, "the cluster expects this member at another address; waiting", reason: reason
