@@ -33,6 +33,7 @@ install -d %{buildroot}/usr/lib/etcd-swift
 ln -s ../../bin/etcd-swift %{buildroot}/usr/lib/etcd-swift/etcdutl
 install -m 755 %{_sourcedir}/harden %{buildroot}/usr/lib/etcd-swift/harden
 install -m 755 %{_sourcedir}/migrate %{buildroot}/usr/lib/etcd-swift/migrate
+install -m 644 %{_sourcedir}/migrate-finish %{buildroot}/usr/lib/etcd-swift/migrate-finish
 install -d %{buildroot}/usr/lib/systemd/system/etcd-swift.service.d
 install -D -m 644 %{_sourcedir}/etcd-swift.conf %{buildroot}/etc/etcd-swift/etcd-swift.conf
 install -D -m 644 %{_sourcedir}/etcd-swift.service %{buildroot}/usr/lib/systemd/system/etcd-swift.service
@@ -66,12 +67,25 @@ if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
     systemctl --no-reload disable etcd-swift.service >/dev/null 2>&1 || :
     systemctl stop etcd-swift.service >/dev/null 2>&1 || :
 fi
+if [ "$1" -eq 0 ]; then
+    # Without our program, the drop-in of "migrate switch" would keep etcd's service from starting.
+    for drop_in in /etc/systemd/system/*.service.d/zz-etcd-swift.conf; do
+        [ -e "$drop_in" ] || continue
+        mv "$drop_in" "$drop_in.old"
+        echo "$(basename "$(dirname "$drop_in")" .d) will run etcd again from its next start"
+    done
+fi
 
 %postun
 if [ -d /run/systemd/system ]; then
     systemctl --system daemon-reload >/dev/null 2>&1 || :
     # After an upgrade. Not waited for: a member is ready only with a majority of the cluster.
     [ "$1" -eq 0 ] || systemctl --no-block try-restart etcd-swift.service >/dev/null 2>&1 || :
+    # A member that "migrate switch" has migrated runs our program in etcd's service.
+    for drop_in in /etc/systemd/system/*.service.d/zz-etcd-swift.conf; do
+        [ -e "$drop_in" ] || continue
+        systemctl --no-block try-restart "$(basename "$(dirname "$drop_in")" .d)" >/dev/null 2>&1 || :
+    done
 fi
 
 %files
