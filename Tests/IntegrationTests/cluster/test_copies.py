@@ -1,5 +1,6 @@
 """A copy of a member's data directory or settings, started elsewhere, changes nothing in the cluster."""
 
+import re
 import shutil
 
 import pytest
@@ -99,9 +100,12 @@ def test_while_the_original_is_down(three, copy_of):
     assert_recovered(three.members, three.keys)
 
     original.kill()
-    moved = copy_of(original, "moved").start()
+    moved = copy_of(original, "moved")
+    urls = f"{moved.peer},http://127.0.0.1:{harness.free_port()}"
+    moved.start([f"--initial-advertise-peer-urls={urls}"])
     harness.eventually(lambda: WAITS in moved.log(), 20, "the warning")
-    assert f"etcdctl member update {number} --peer-urls={moved.peer}" in moved.log()
+    advised = re.search(rf"etcdctl member update {number} --peer-urls=([^\s\"]+)", moved.log())[1]
+    assert sorted(advised.split(",")) == sorted(urls.split(","))
     assert leader.request("PUT", f"/v2/members/{number}",
                           json_body={"peerURLs": [moved.peer]}).status == 204
     assert_recovered([*three.alive(), moved], three.keys)

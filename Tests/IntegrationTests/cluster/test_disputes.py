@@ -170,6 +170,43 @@ def test_recovery_from_an_empty_permission(closing):
     assert mixed.agree() and "inconsistency" not in ours.current_log()
 
 
+@pytest.mark.parametrize("newcomer", ["empty", "etcd", "lagging"])
+@pytest.mark.long_except("empty")
+def test_member_that_catches_up_after_the_migration(closing, newcomer):
+    """etcd has applied an entry that we reject, and it is still in the WAL of every member."""
+    if not ETCD34.available:
+        pytest.skip(f"needs etcd {ETCD34}")
+    cluster = closing(ETCD34.cluster(3))
+    first, second, late = cluster.members
+    for member in cluster.members:
+        member.flags = [*member.flags, "--bcrypt-cost=4"]
+    cluster.start()
+    with Client(first.client) as client:
+        if newcomer == "lagging":
+            late.terminate()
+        harness.eventually(lambda: client.call("UserAdd", name="root", password="secret").ok, 60, "a user")
+        done(client.call("RoleAdd", name="alice"))
+        done(client.call("RoleGrantPermission", EMPTY_GRANT[2]))
+        done(client.call("UserGrantRole", user="root", role="root"))
+        client.put("old", "1")
+        done(client.call("AuthEnable"))
+        token = done(client.call("Authenticate", name="root", password="secret")).token
+        # With this write, the database of etcd 3.4 records that it contains the entries before it.
+        done(client.call("Put", key="old", value="2", metadata=[("token", token)]))
+    for member in cluster.alive():
+        member.terminate()
+    for member in (first, second):
+        OURS.run_by(member).start()
+    assert_recovered([first, second], {"old": "2"}, down=[late], user=("root", "secret"))
+    if newcomer != "lagging":
+        shutil.rmtree(late.data_dir)
+    (ETCD34 if newcomer == "etcd" else OURS).run_by(late)
+    late.start(["--initial-cluster-state=existing"])
+    assert_recovered(cluster.members, {"old": "2"}, user=("root", "secret"))
+    revisions = {re.search(r"(?m)^etcd_debugging_auth_revision (\d+)", metrics(member))[1] for member in cluster.members}
+    assert len(revisions) == 1
+
+
 @pytest.mark.long
 def test_peers_whose_client_port_is_unreachable(closing):
     unused = f"http://127.0.0.1:{harness.free_port()}"

@@ -1,6 +1,8 @@
 """Changing the set of members at run time: add, update, remove, and the refusals."""
 
+import os
 import pathlib
+import shutil
 
 import pytest
 
@@ -45,6 +47,16 @@ def test_add_and_remove(three):
     late.start()
     assert late.wait_exit() == REMOVED or harness.TESTING_REFERENCE
     assert "removed" in late.current_log().lower()
+
+
+@pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd's exit is not under test")
+def test_removed_member_leaves_an_emptied_directory_empty(three):
+    """`kubeadm reset` deletes the files while the member exits, and its next join needs an empty directory."""
+    victim = three.followers()[0]
+    shutil.rmtree(os.path.join(victim.data_dir, "member"))
+    assert three.remove(victim).status == 204
+    assert victim.wait_exit() == REMOVED
+    assert os.listdir(victim.data_dir) == []
 
 
 def test_remove_the_leader(three):

@@ -1,7 +1,8 @@
-"""manual/migration.md and its script `migrate`: migration and rollback under systemd with common units, and the check
-that a member has kept its data."""
+"""manual/migration.md and its script `migrate`: migration, rollback and the last step under systemd with common
+units, and the check that a member has kept its data."""
 
 import os
+import re
 import shutil
 import subprocess
 
@@ -10,8 +11,7 @@ import pytest
 import harness
 import image_engine
 import test_packages
-from machine import ADDRESSES, BLOCKS, ENVIRONMENT, Machine, assert_cluster_recovered
-from test_runbooks import Writer, copy_certificate, only
+from machine import ADDRESSES, BLOCKS, ENVIRONMENT, Machine, Writer, assert_cluster_recovered, copy_certificate, only
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="packages are made of our program only")
@@ -51,6 +51,19 @@ OVERRIDE = {"/etc/etcd/etcd.yml": "name: default\ndata-dir: /var/lib/etcd/yaml\n
 WRAPPER = {"/usr/local/bin/etcd": "#!/bin/sh\nexec /usr/bin/etcd --enable-v2 --data-dir /var/lib/etcd/wrapped\n",
            UNIT: "[Service]\nType=notify\nUser=etcd\nExecStart=/usr/local/bin/etcd\n"}
 UNITS = {"Debian": DEBIAN, "CentOS": CENTOS, "hand-written": HAND_WRITTEN, "override": OVERRIDE}
+OTHER_LAYOUTS = {
+    "more files": {"/etc/default/etcd": """ETCD_ENABLE_V2="true"
+ETCD_WAL_DIR="/var/lib/etcd/wal"
+ETCD_PEER_AUTO_TLS="true"
+ETCD_AUTH_TOKEN="jwt,pub-key=/etc/etcd/jwt.pub,priv-key=/etc/etcd/jwt.key,sign-method=RS256"
+"""},
+    "volume": {"/etc/default/etcd": 'ETCD_ENABLE_V2="true"\nETCD_DATA_DIR="/data/etcd"\n'},
+}
+PREPARATIONS = {
+    "more files": """mkdir /etc/etcd; cd /etc/etcd; openssl genrsa -out jwt.key 2048
+        openssl rsa -in jwt.key -pubout -out jwt.pub; chown etcd jwt.*""",
+    "volume": "mkdir /data; mount -t tmpfs tmpfs /data; install -d -m 700 -o etcd /data/etcd",
+}
 
 
 def kubeasz(machine, machines):
@@ -99,7 +112,9 @@ def start_etcd(machine, files):
 def with_keys(machine, files):
     """Starts a single etcd, and writes the key `old` with both APIs."""
     start_etcd(machine, files)
-    harness.eventually(lambda: machine.attempt("etcd-swift ctl endpoint health").returncode == 0, 60, "etcd")
+    wait_for_health(machine)
+    # The hashes of both programs must also agree after a compaction at a deletion.
+    machine.shell("export ETCDCTL_API=3; etcdctl put gone 1; etcdctl del gone; etcdctl compaction 3")
     put(machine, "old")
     return machine
 
@@ -108,13 +123,20 @@ def put(machine, name):
     machine.shell(f"ETCDCTL_API=3 etcdctl put {name} v3; ETCDCTL_API=2 etcdctl set dir/{name} 'v2 $x'")
 
 
-def state(machine):
+def state(machine, service="etcd"):
     """Returns the running program, its user and its keys."""
-    return machine.shell("""pid=$(systemctl show -p MainPID --value etcd)
-        stat -c %U /proc/$pid; readlink /proc/$pid/exe
+    return "\n".join([*machine.program(service), ""]) + machine.shell("""
         ETCDCTL_API=3 etcdctl get --prefix ''
         export ETCDCTL_API=2
         for key in $(etcdctl ls -r -p --sort | grep -v /$); do echo $key; etcdctl get $key; done""")
+
+
+def finished(state):
+    return state.replace("etcd\n/usr/bin/etcd\n", f"etcd-swift\n{OURS}\n")
+
+
+def wait_for_health(machine):
+    harness.eventually(lambda: machine.attempt("etcd-swift ctl endpoint health").returncode == 0, 60, "a member")
 
 
 def assert_fails(result, message):
@@ -128,7 +150,7 @@ def test_migration_and_rollback(set_up, unit):
     before = state(alone)
     assert before.splitlines() == ["etcd", "/usr/bin/etcd", "old", "v3", "/dir/old", "v2 $x"]
     for block in ("migration-before", "migration-backup", "take-over", "migration-version"):
-        alone.do_alone(block)
+        assert "only the marker" not in alone.do_alone(block)
     alone.shell(BLOCKS["take-over"])
     if unit == "Debian":
         alone.shell("dpkg -i /var/cache/apt/archives/etcd-server_*.deb; systemctl restart etcd")
@@ -139,13 +161,117 @@ def test_migration_and_rollback(set_up, unit):
     put(alone, "new")
     held = state(alone)
     for _ in range(2):
-        alone.do_alone("give-back")
+        assert "only the marker" not in alone.do_alone("give-back")
     assert state(alone) == held.replace(OURS, "/usr/bin/etcd")
     alone.assert_recovered_alone({"old": "v3", "new": "v3"}, name)
 
 
+@pytest.mark.parametrize("unit", [*UNITS, "more files", "volume"])
 @pytest.mark.long
-def test_three_members_of_kubeasz_with_a_writer(set_up):
+def test_last_step(set_up, unit):
+    alone = set_up()
+    alone.shell(PREPARATIONS.get(unit, ":"))
+    with_keys(alone, (UNITS | OTHER_LAYOUTS)[unit])
+    expected = finished(state(alone))
+    assert_fails(alone.attempt(BLOCKS["migration-finish"]), "does not run etcd-swift")
+    alone.shell(BLOCKS["take-over"])
+    for _ in range(2):
+        assert "you can remove etcd" in alone.shell(BLOCKS["migration-finish"])
+    for block in ("take-over", "give-back"):
+        assert_fails(alone.attempt(BLOCKS[block]), "the migration is finished")
+    # Nothing that starts etcd's service may yield an empty member.
+    alone.shell("systemctl stop etcd-swift; systemctl start etcd; ! systemctl is-active etcd")
+    alone.shell(f"{BLOCKS['migration-purge']}\nrm -rf /etc/etcd; systemctl start etcd-swift")
+    assert state(alone, "etcd-swift") == expected
+    data = "/data/etcd" if unit == "volume" else "/var/lib/etcd-swift"
+    assert alone.shell(f"find {data} ! -user etcd-swift -o -perm /077") == ""
+    if unit != "volume":
+        alone.reboot()
+        wait_for_health(alone)
+        assert state(alone, "etcd-swift") == expected
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("layout", ["Debian", "more files"])
+def test_interrupted_last_step(set_up, layout):
+    """The script is killed, or the machine fails, before each command that changes a service or moves a file."""
+    alone = set_up()
+    alone.shell(PREPARATIONS.get(layout, ":"))
+    with_keys(alone, (UNITS | OTHER_LAYOUTS)[layout])
+    alone.shell("systemctl enable etcd\n" + BLOCKS["take-over"])
+    keys = state(alone).split("\n", 2)[2]
+    alone.file("/root/traps").mkdir()
+    for command in ("mv", "systemctl", "chown"):
+        alone.file(f"/root/traps/{command}").write_text(f"""#!/bin/bash
+            case "{command} $*" in mv*/member* | "systemctl stop"* | chown*-R* | *disable* | *"start --no-block"*)
+                if ! grep -qxF -- "$*" ~/traps/seen; then echo "$*" >> ~/traps/seen; pkill -9 -x migrate; exit 1; fi
+            esac
+            PATH=${{PATH#*:}} exec {command} "$@" """)
+    alone.shell("chmod +x ~/traps/*; touch ~/traps/seen")
+    interruptions = 0
+    while (result := alone.attempt(f"PATH=~/traps:$PATH\n{BLOCKS['migration-finish']}")).returncode != 0:
+        assert "FAILED" not in result.stderr, result
+        interruptions += 1
+        alone.reboot()
+        wait_for_health(alone)
+        running = [name for name in ("etcd", "etcd-swift") if alone.attempt(f"systemctl is-active {name}").returncode == 0]
+        assert len(running) == 1 and state(alone, running[0]).split("\n", 2)[2].count("old") == keys.count("old")
+    assert interruptions >= 5
+    assert state(alone, "etcd-swift") == f"etcd-swift\n{OURS}\n{keys}"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("before, after, message", [
+    ("mount -t tmpfs tmpfs /var/lib/etcd; chown etcd: /var/lib/etcd", ":", "can neither stay nor move"),
+    (":", "mkdir /var/lib/etcd-swift/member", "/var/lib/etcd-swift is not empty"),
+], ids=["volume of etcd's package", "earlier member"])
+def test_refused_last_step_leaves_the_member_running(set_up, before, after, message):
+    alone = set_up()
+    alone.shell(before)
+    with_keys(alone, DEBIAN).shell(f"{BLOCKS['take-over']}\n{after}")
+    held = state(alone)
+    assert_fails(alone.attempt(BLOCKS["migration-finish"]), message)
+    alone.shell("systemctl restart etcd; ! systemctl start etcd-swift")
+    assert state(alone) == held
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["deb", "rpm"])
+def test_our_package_beside_a_switched_member(set_up, deb, tmp_path, tmp_path_factory, kind):
+    alone = set_up()
+    if kind == "deb":
+        shutil.copy(test_packages.make_newer(deb, tmp_path), alone.file("/root"))
+        upgrade, remove = BLOCKS["upgrade"], "apt-get remove --yes etcd-swift"
+    else:
+        shutil.copy(test_packages.build("rpm", tmp_path_factory), alone.file("/root"))
+        upgrade, remove = "rpm -U --force --nodeps etcd-swift-*.rpm", "rpm -e etcd-swift"
+        alone.shell(f"apt-get purge --yes etcd-swift; {upgrade}")
+    before = state(with_keys(alone, DEBIAN))
+    # The operator has started our service by mistake, which keeps retrying.
+    alone.shell("systemctl start --no-block etcd-swift\n" + BLOCKS["take-over"])
+    alone.shell(f"export ETCDCTL_API=3\n{upgrade}")
+    harness.eventually(lambda: alone.attempt("readlink /proc/$(systemctl show -p MainPID --value etcd)/exe").stdout
+                       == f"{OURS}\n", 60, "a restart with the new program")
+    alone.shell("systemctl stop etcd; ! systemctl start etcd-swift || exit 1; systemctl start etcd")
+    assert state(alone) == before.replace("/usr/bin/etcd", OURS)
+    alone.shell(f"{remove}; systemctl restart etcd")
+    assert state(alone) == before
+
+
+@pytest.mark.long
+def test_name_of_the_process_is_not_evaluated(set_up):
+    # The words of such a name shift the fields of /proc/PID/stat, so that a service could choose its start time.
+    name = "etcd a b c d e"
+    alone = set_up()
+    alone.shell(f"cp /usr/bin/etcd /opt/etcd; ln -s etcd '/opt/{name}'")
+    with_keys(alone, {UNIT: f"[Service]\nUser=etcd\nExecStart=/bin/bash -c 'cd /var/lib/etcd; exec -a /opt/etcd "
+                            f"\"/opt/{name}\" --enable-v2'\n"})
+    assert "restarting the service" in alone.attempt(BLOCKS["take-over"]).stdout
+
+
+@pytest.fixture
+def kubeasz_machines(set_up):
+    """Three machines with certificates, on which etcd has yet to be started."""
     machines = [set_up(f"infra{number}") for number in range(3)]
     machines[0].do("authority")
     machines[0].do("certificates")
@@ -153,8 +279,40 @@ def test_three_members_of_kubeasz_with_a_writer(set_up):
         copy_certificate(machines[0], each)
         each.do("configure")
         each.shell("install -D /usr/bin/etcd /opt/kube/bin/etcd")
+    return machines
+
+
+def start_kubeasz(machines):
+    for each in machines:
         start_etcd(each, kubeasz(each, machines))
     assert_cluster_recovered(machines, {})
+
+
+@pytest.mark.long
+def test_peer_certificates_without_names(kubeasz_machines):
+    """etcd 3.3 accepts such a certificate by its common name. No member of ours can dial it."""
+    first, second, _ = machines = kubeasz_machines
+    if "3.3." not in first.shell("etcd --version"):
+        pytest.skip("needs etcd 3.3")
+    first.shell("""cd tls; openssl req -new -key peer-infra1.key -subj /CN=10.0.0.2 |
+        openssl x509 -req -CA peer-ca.crt -CAkey peer-ca.key -out peer-infra1.crt""")
+    copy_certificate(first, second)
+    for each in machines:
+        # Debian has built it with a later Go than CentOS, in which that is optional.
+        each.shell(f"mkdir {UNIT}.d; echo -e '[Service]\\nEnvironment=GODEBUG=x509ignoreCN=0' > {UNIT}.d/go.conf")
+    start_kubeasz(machines)
+    refused = second.attempt(f"{ENVIRONMENT}\nexport {only(second)}\n{BLOCKS['take-over']}")
+    assert_fails(refused, "rejects the configuration")
+    assert "peers will reject /root/peer-infra1.crt" in refused.stdout
+    for _ in range(2):
+        assert_fails(first.attempt(f"{ENVIRONMENT}\nexport {only(first)}\n{BLOCKS['take-over']}"), "cannot connect")
+    first.ask(f"export {only(first)}\n{BLOCKS['give-back']}")
+
+
+@pytest.mark.long
+def test_three_members_of_kubeasz_with_a_writer(kubeasz_machines):
+    machines = kubeasz_machines
+    start_kubeasz(machines)
     assert_fails(machines[0].attempt(ENVIRONMENT + BLOCKS["take-over"]), "must name only the member")
     writer = Writer(machines[0])
     try:
@@ -162,11 +320,17 @@ def test_three_members_of_kubeasz_with_a_writer(set_up):
             for each in machines:
                 writer.wait_for_more()
                 assert f"OK: the service runs {program}," in each.ask(f"export {only(each)}\n{BLOCKS[block]}")
+        assert_fails(machines[0].attempt(f"{ENVIRONMENT}\nexport {only(machines[2])}\n{BLOCKS['take-over']}"),
+                     "is another member")
+        for each in machines:
+            each.ask(f"export {only(each)}\n{BLOCKS['take-over']}")
+            each.do("migration-finish", first=f"export {only(each)}")
+            each.shell(f"{BLOCKS['migration-purge']}\nrm -r /opt/kube peer-*; systemctl restart etcd-swift")
+            writer.wait_for_more()
     finally:
         kept = writer.stop()
-    assert_fails(machines[0].attempt(f"{ENVIRONMENT}\nexport {only(machines[2])}\n{BLOCKS['take-over']}"),
-                 "is another member")
-    assert_cluster_recovered(machines, {f"writer/{number}": number for number in kept})
+    assert_cluster_recovered(machines, kept)
+    assert {each.program("etcd-swift") for each in machines} == {("etcd-swift", OURS)}
 
 
 @pytest.mark.long
@@ -228,6 +392,38 @@ def test_common_client_url_does_not_hide_a_stopped_member(closing, migrate):
     others[0].kill()
     first.wait_ready()
     assert_fails(migrate("switch", first), "the cluster is not healthy")
+
+
+@pytest.mark.long
+def test_learner(closing, migrate):
+    cluster = closing(harness.Cluster(1)).start()
+    voter, learner = cluster.members[0], closing(harness.Member("learner"))
+    with Client(voter.client) as client:
+        harness.eventually(lambda: client.call("MemberAdd", peerURLs=[learner.peer], isLearner=True).ok, 60, "a learner")
+    learner.initial_cluster, learner.state = f"{voter.name}={voter.peer},learner={learner.peer}", "existing"
+    learner.start()
+    harness.eventually(lambda: "ready to serve" in learner.log(), 60, "the learner's startup")
+    # There is no service, which the script finds out only after it has accepted the cluster.
+    for member in (voter, learner):
+        assert_fails(migrate("switch", member), "does not name a running etcd")
+    for command in ("record", "check"):
+        assert migrate(command, learner).returncode == 0
+    assert migrate("record", learner).returncode == 0
+    learner.terminate()
+    shutil.rmtree(learner.data_dir)
+    learner.initial_cluster, learner.state = f"learner={learner.peer}", "new"
+    learner.start().wait_ready()
+    assert_fails(migrate("check", learner), LOST)
+
+
+@pytest.mark.long
+def test_keys_stay_on_the_member(start, migrate):
+    member = start()
+    with Client(member.client) as client:
+        client.put("large", bytes(1 << 20))
+    assert [migrate(command, member).returncode for command in ("record", "check")] == [0, 0]
+    sent = re.search(rb"(?m)^etcd_network_client_grpc_sent_bytes_total (\S+)", member.request("GET", "/metrics").body)
+    assert float(sent[1]) < 100_000
 
 
 @pytest.mark.long

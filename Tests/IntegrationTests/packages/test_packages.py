@@ -58,15 +58,15 @@ def deb(tmp_path_factory):
     return build("deb", tmp_path_factory)
 
 
-def make_newer(deb, directory):
+def make_newer(deb, directory, version=NEWER):
     """Repacks the same files as a later release of the package."""
     subprocess.run(["dpkg-deb", "-R", deb, str(directory / "tree")], check=True)
     control = directory / "tree/DEBIAN/control"
-    control.write_text(re.sub(r"(?m)^Version: .*$", f"Version: {NEWER}", control.read_text()))
+    control.write_text(re.sub(r"(?m)^Version: .*$", f"Version: {version}", control.read_text()))
     # The conffile changes, too. The administrator's version must be kept.
     conf = directory / "tree" / CONF.lstrip("/")
-    conf.write_text(conf.read_text() + "# A later release has more to say.\n")
-    made = str(directory / f"etcd-swift_{NEWER}.deb")
+    conf.write_text(conf.read_text() + f"# Release {version} has more to say.\n")
+    made = str(directory / f"etcd-swift_{version}.deb")
     subprocess.run(["dpkg-deb", "--root-owner-group", "-Zgzip", "-z1", "-b",
                     str(directory / "tree"), made], check=True, stdout=subprocess.DEVNULL)
     return made

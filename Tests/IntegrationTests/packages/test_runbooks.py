@@ -6,7 +6,6 @@ import json
 import os
 import re
 import shutil
-import threading
 
 import pytest
 
@@ -15,7 +14,7 @@ import harness
 import image_engine
 import test_packages
 import tutorial
-from machine import ADDRESSES, BLOCKS, ENVIRONMENT, Machine, assert_cluster_recovered
+from machine import ADDRESSES, BLOCKS, ENVIRONMENT, Machine, assert_cluster_recovered, copy_certificate, only
 
 pytestmark = pytest.mark.skipif(
     harness.TESTING_REFERENCE, reason="packages are made of our program only")
@@ -77,12 +76,6 @@ def machines(set_up):
     return three
 
 
-def copy_certificate(source, target):
-    for name in ("ca.crt", "peer-ca.crt", *(f"{side}{target.name}.{kind}" for side in ("", "peer-")
-                                            for kind in ("crt", "key"))):
-        shutil.copy(source.file("/root/tls") / name, target.file("/root"))
-
-
 def copy_to_all(machines, name):
     for each in machines[1:]:
         shutil.copy(machines[0].file("/root") / name, each.file("/root"))
@@ -103,38 +96,6 @@ def everything(machine):
 def values(machine):
     """Returns the values of all keys, as the writes that a runbook must keep."""
     return {base64.b64decode(key): base64.b64decode(kv.get("value", "")) for key, kv in everything(machine).items()}
-
-
-def only(machine):
-    """Returns the variable that makes etcdctl connect only to this machine's member."""
-    return f"ETCDCTL_ENDPOINTS=https://{machine.address}:2379"
-
-
-class Writer:
-    """A client on a machine that keeps writing new keys, and notes those that are acknowledged."""
-
-    def __init__(self, machine):
-        self.machine = machine
-        machine.shell("rm -f writer.stop writer.kept; touch writer.kept")
-        # A value is its key's number; a request without a response may have taken effect or not.
-        loop = ENVIRONMENT + """n=0; while [ ! -e ~/writer.stop ]; do n=$((n + 1))
-            ! etcdctl --command-timeout=3s put writer/$n $n >/dev/null 2>&1 ||
-                echo $n >> ~/writer.kept
-            done"""
-        self.thread = threading.Thread(target=machine.attempt, args=[loop, 900])
-        self.thread.start()
-
-    def count(self):
-        return len(self.machine.file("/root/writer.kept").read_text().split())
-
-    def wait_for_more(self):
-        before = self.count()
-        harness.eventually(lambda: self.count() > before + 3, 60, "more acknowledged writes")
-
-    def stop(self):
-        self.machine.file("/root/writer.stop").touch()
-        self.thread.join()
-        return self.machine.file("/root/writer.kept").read_text().split()
 
 
 @pytest.fixture
@@ -227,42 +188,6 @@ def test_add_a_member(machines, set_up):
     documents.assert_shows("remove", attempts.splitlines()[-1])
     harness.eventually(lambda: "removed" in fourth.log(), 60, "the removed member says so")
     assert_cluster_recovered(machines, writes)
-
-
-@pytest.mark.long
-def test_replace_a_member(machines):
-    machines[0].ask("etcdctl put before-the-loss 1")
-    writes = values(machines[0])
-    lost = machines[2]
-    lost.pull_the_plug()
-    lost.do("configure")
-    lost.do("replace")
-    lost.do("join")
-    assert_cluster_recovered(machines, writes)
-    machines[0].do("members-replaced")
-    assert everything(lost) == everything(machines[0])
-
-
-@pytest.mark.long
-def test_upgrade(machines, deb, tmp_path):
-    newer = test_packages.make_newer(deb, tmp_path)
-    settings = [m.file(CONF).read_text() for m in machines]
-    writer = Writer(machines[0])
-    try:
-        for machine in machines:
-            shutil.copy(newer, machine.file("/root"))
-            writer.wait_for_more()
-            before = machine.pid()
-            machine.do("upgrade")
-            assert machine.pid() not in (0, before)
-            installed = machine.shell("dpkg-query -W -f '${Version}' etcd-swift")
-            assert installed == test_packages.NEWER
-        writer.wait_for_more()
-    finally:
-        kept = writer.stop()
-    assert_cluster_recovered(machines, {f"writer/{number}": number for number in kept})
-    machines[0].do("upgrade-check")
-    assert [m.file(CONF).read_text() for m in machines] == settings
 
 
 @pytest.mark.long

@@ -30,12 +30,14 @@ def test_config_check(tmp_path):
     bundle = tmp_path / "bundle.pem"
     bundle.write_text(pathlib.Path(namesake.cert).read_text() + pathlib.Path(root.cert).read_text())
 
+    own = CA(tmp_path, "unrelated").leaf("own", **BOTH)
+
     def warnings(clients, peers, *more, peer_url="https://0.0.0.0:2380"):
         result = harness.run([
             harness.OURS, "config", "check", "--listen-client-urls=https://0.0.0.0:2379",
-            "--advertise-client-urls=https://127.0.0.1:2379", "--cert-file=c", "--key-file=k",
+            "--advertise-client-urls=https://127.0.0.1:2379", f"--cert-file={own.cert}", f"--key-file={own.key}",
             f"--listen-peer-urls={peer_url}", "--initial-advertise-peer-urls=https://127.0.0.1:2380",
-            "--peer-cert-file=c", "--peer-key-file=k", f"--trusted-ca-file={clients}",
+            f"--peer-cert-file={own.cert}", f"--peer-key-file={own.key}", f"--trusted-ca-file={clients}",
             f"--peer-trusted-ca-file={peers}", *more])
         assert result.returncode == 0, result
         return [text for text in (SHARED, OPEN) if text in result.stdout]

@@ -26,6 +26,15 @@ struct TimelineTests {
         try timeline.save()
     }
 
+    @Test("a deleted file is not created again, because its directory may be being deleted")
+    func deleted() throws {
+        let timeline = open()
+        try observe(timeline, 1, second: 100)
+        try disk.remove("/times")
+        #expect(throws: FileError.self) { try observe(timeline, 2, second: 101) }
+        #expect(disk["/times"] == nil)
+    }
+
     @Test("times and revisions survive a restart, and a gap has none")
     func gap() throws {
         let first = open()

@@ -262,10 +262,6 @@ struct V2KeysCopyTests {
         #expect(closedLogs(member.apply([.v2(put, at: 5)])).isEmpty)
     }
 
-    private func closedLogs(_ outputs: [ApplyOutput]) -> [LogIndex] {
-        outputs.compactMap { if case .consensus(.closeLog(let index)) = $0 { index } else { nil } }
-    }
-
     @Test("a startup without a snapshot replays the v2 keys, also after a downgrade has begun")
     func replayAfterDowngrade() {
         var member = V2Member()

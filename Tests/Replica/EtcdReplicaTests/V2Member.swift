@@ -96,6 +96,11 @@ extension InternalRaftRequest.Kind {
         .request(V2Request(method: .post, path: Bytes("/1/queue"))))
 }
 
+/// Returns the indexes up to which the apply role has closed the Raft log.
+func closedLogs(_ outputs: [ApplyOutput]) -> [LogIndex] {
+    outputs.compactMap { if case .consensus(.closeLog(let index)) = $0 { index } else { nil } }
+}
+
 /// Names the content of a Raft log entry.
 func payload(_ data: Bytes) throws -> String {
     switch try EntryPayload.decode(data) {

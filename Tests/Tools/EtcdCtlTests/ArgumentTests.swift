@@ -27,6 +27,7 @@ import Testing
             (Array("a\"b\\c".utf8), #""a\"b\\c""#), ([0, 7, 9, 10, 0x7F], #""\x00\a\t\n\x7f""#),
             ([0xFF, 0xC3, 0x61], #""\xff\xc3a""#), (Array("ü😀".utf8), "\"ü😀\""),
             (Array("\u{200B}\u{E000}\u{A0}".utf8), #""\u200b\ue000\u00a0""#),
+            ([0xC0, 0x80, 0xED, 0xA0, 0x80, 0xE2, 0x82], #""\xc0\x80\xed\xa0\x80\xe2\x82""#),
             (Array("\u{F0000}".utf8), #""\U000f0000""#),
         ] as [([UInt8], String)])
     func quoting(_ bytes: [UInt8], _ quoted: String) {

@@ -114,6 +114,36 @@ struct LineageTests {
         #expect(LineageRecord(in: backend).lineage == Lineage(id: .unknown, branch: before.branch))
     }
 
+    @Test("the entries that etcd has applied stay closed after further entries and restarts")
+    func entriesOfEtcd() throws {
+        var member = V2Member()
+        member.apply(.version37, .put("a", "1"), .put("a", "2"))
+        member.send(.stop)
+        let backend = try Backend.open(
+            path: directory.database, in: member.fixture.disk, buckets: V3State.buckets,
+            settings: Backend.Settings())
+        DatabaseRecords.setApplied(4, 1, ConfState(), in: backend)
+        try backend.commit()
+        backend.close()
+        var log = member.log + [.v3(.put("a", "3"), at: 4)]
+        for _ in 0..<2 {
+            log.append(.v3(.put("a", "4"), at: LogIndex(UInt64(log.count) + 1)))
+            member = V2Member(on: member.fixture.disk)
+            #expect(closedLogs(member.apply(Array(log[..<2]))) == [2])
+            #expect(closedLogs(member.apply(Array(log[2...]))) == [4])
+            member.send(.stop)
+        }
+    }
+
+    @Test(
+        "an empty member gets a snapshot if it may run an older etcd",
+        arguments: [("3.0.0", []), ("3.3.0", [1]), ("3.6.0", [1]), ("3.7.0", [])]
+            as [(String, [LogIndex])])
+    func firstEntry(version: String, closed: [LogIndex]) {
+        var member = V2Member()
+        #expect(closedLogs(member.apply(.clusterVersionSet(version))) == closed)
+    }
+
     @Test("the leader shares or assigns a lineage ID only when it knows those of all members")
     func sharing() {
         func shared(_ peers: [LineageID?]) -> [UInt64] {

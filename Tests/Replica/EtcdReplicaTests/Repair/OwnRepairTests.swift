@@ -27,6 +27,26 @@ struct OwnRepairTests {
         return member.keyCount
     }
 
+    @Test("the mark of a removal does not outlast a deletion of the files at any moment")
+    func removalDuringDeletion() throws {
+        for step in 0... {
+            let disk = try SimulatedDisk.ofStoppedMember(keys: 1)
+            var operations = 0
+            disk.intercept = { [unowned disk, directory] _ in
+                if operations == step { disk[directory.database] = nil }
+                operations += 1
+                return nil
+            }
+            let files = RepairFiles(directory, in: disk)
+            try? files.markRemoved()
+            disk.intercept = nil
+            let isDeleted = disk[directory.database] == nil
+            #expect((disk[directory.admission] == nil) == isDeleted)
+            #expect(files.record.wasRemoved == !isDeleted)
+            if !isDeleted { break }
+        }
+    }
+
     // etcd continues to serve, but cannot restart until it has purged the segment.
     @Test(
         "a running member repairs its WAL, and a crash during the repair does no further harm",
