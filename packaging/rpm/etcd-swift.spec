@@ -72,7 +72,8 @@ if [ "$1" -eq 0 ]; then
     for drop_in in /etc/systemd/system/*.service.d/zz-etcd-swift.conf; do
         [ -e "$drop_in" ] || continue
         mv "$drop_in" "$drop_in.old"
-        echo "$(basename "$(dirname "$drop_in")" .d) will run etcd again from its next start"
+        echo "$(basename "$(dirname "$drop_in")" .d) will run etcd again from its next start."
+        echo "If its cluster version was raised, install etcd-swift again, and rename $drop_in.old back."
     done
 fi
 

@@ -99,8 +99,7 @@ def renew(source):
         before = member.shell(serial)
         copy_certificate(source, member)
         member.do("rotate-verify")
-        # etcd's unit cannot reload, and the member notices the new files by itself.
-        member.do("rotate", first='systemctl() { [ "$*" = "reload etcd" ] || command systemctl "$@"; }')
+        member.do("rotate")
         assert member.shell(serial) != before
     return action
 

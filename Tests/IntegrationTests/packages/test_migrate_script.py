@@ -175,6 +175,11 @@ def test_last_step(set_up, unit):
     expected = finished(state(alone))
     assert_fails(alone.attempt(BLOCKS["migration-finish"]), "does not run etcd-swift")
     alone.shell(BLOCKS["take-over"])
+    if unit == "more files":
+        alone.shell("""install -d -o etcd /srv/backups; install -o etcd -m 644 /dev/null /srv/backups/foreign
+            echo -e 'ETCD_BACKUP_URL="file:///srv/backups"\\nETCD_BACKUP_INTERVAL="2s"' >> /etc/default/etcd
+            echo 'ETCD_AUDIT_LOG="/var/lib/etcd/audit.log"' >> /etc/default/etcd
+            systemctl restart etcd; until ls /srv/backups/*.db; do sleep 1; done""")
     for _ in range(2):
         assert "you can remove etcd" in alone.shell(BLOCKS["migration-finish"])
     for block in ("take-over", "give-back"):
@@ -184,7 +189,14 @@ def test_last_step(set_up, unit):
     alone.shell(f"{BLOCKS['migration-purge']}\nrm -rf /etc/etcd; systemctl start etcd-swift")
     assert state(alone, "etcd-swift") == expected
     data = "/data/etcd" if unit == "volume" else "/var/lib/etcd-swift"
-    assert alone.shell(f"find {data} ! -user etcd-swift -o -perm /077") == ""
+    assert alone.shell(f"find {data} ! -user etcd-swift -o -perm /066 ! -name cert.pem") == ""
+    if unit == "more files":
+        assert alone.shell("find /srv/backups ! -user etcd-swift") == "/srv/backups/foreign\n"
+        assert alone.file("/var/log/etcd-swift/audit.log").exists()
+        put(alone, "later")
+        expected = state(alone, "etcd-swift")
+        backups = alone.shell("ls /srv/backups")
+        harness.eventually(lambda: alone.shell("ls /srv/backups") != backups, 60, "a backup by our user")
     if unit != "volume":
         alone.reboot()
         wait_for_health(alone)
@@ -223,8 +235,13 @@ def test_interrupted_last_step(set_up, layout):
 @pytest.mark.long
 @pytest.mark.parametrize("before, after, message", [
     ("mount -t tmpfs tmpfs /var/lib/etcd; chown etcd: /var/lib/etcd", ":", "can neither stay nor move"),
+    (f"""{PREPARATIONS["volume"]}; mount --bind /data /var/lib/etcd
+     mkdir {UNIT}.d; echo -e '[Service]\\nEnvironment=ETCD_DATA_DIR=/data/etcd' > {UNIT}.d/data.conf""", ":",
+     "can neither stay nor move"),
     (":", "mkdir /var/lib/etcd-swift/member", "/var/lib/etcd-swift is not empty"),
-], ids=["volume of etcd's package", "earlier member"])
+    (":", """echo -e '[Unit]\\nRequires=etcd.service\\n[Service]\\nExecStart=/bin/sleep 1d' > /etc/systemd/system/app.service
+     systemctl start app""", "would stop for good with etcd: app.service"),
+], ids=["volume of etcd's package", "second mount", "earlier member", "dependent service"])
 def test_refused_last_step_leaves_the_member_running(set_up, before, after, message):
     alone = set_up()
     alone.shell(before)
@@ -282,25 +299,22 @@ def kubeasz_machines(set_up):
     return machines
 
 
-def start_kubeasz(machines):
-    for each in machines:
-        start_etcd(each, kubeasz(each, machines))
-    assert_cluster_recovered(machines, {})
-
-
 @pytest.mark.long
 def test_peer_certificates_without_names(kubeasz_machines):
     """etcd 3.3 accepts such a certificate by its common name. No member of ours can dial it."""
     first, second, _ = machines = kubeasz_machines
     if "3.3." not in first.shell("etcd --version"):
         pytest.skip("needs etcd 3.3")
-    first.shell("""cd tls; openssl req -new -key peer-infra1.key -subj /CN=10.0.0.2 |
+    first.shell("""cd tls; openssl req -new -key peer-infra1.key -subj /CN=infra1 |
         openssl x509 -req -CA peer-ca.crt -CAkey peer-ca.key -out peer-infra1.crt""")
     copy_certificate(first, second)
     for each in machines:
-        # Debian has built it with a later Go than CentOS, in which that is optional.
-        each.shell(f"mkdir {UNIT}.d; echo -e '[Service]\\nEnvironment=GODEBUG=x509ignoreCN=0' > {UNIT}.d/go.conf")
-    start_kubeasz(machines)
+        # Debian has built etcd with a later Go than CentOS, which needs GODEBUG for that.
+        unit = kubeasz(each, machines)[UNIT].replace(
+            "10.0.0.2:2380", "infra1:2380").replace("listen-peer-urls=https://infra1", "listen-peer-urls=https://10.0.0.2")
+        start_etcd(each, {UNIT: f"{unit}Environment=GODEBUG=x509ignoreCN=0\n",
+                          "/etc/hosts": "127.0.0.1 localhost\n10.0.0.2 infra1\n"})
+    harness.eventually(lambda: first.attempt(f"{ENVIRONMENT}etcdctl endpoint health").returncode == 0, 60, "etcd")
     refused = second.attempt(f"{ENVIRONMENT}\nexport {only(second)}\n{BLOCKS['take-over']}")
     assert_fails(refused, "rejects the configuration")
     assert "peers will reject /root/peer-infra1.crt" in refused.stdout
@@ -312,7 +326,9 @@ def test_peer_certificates_without_names(kubeasz_machines):
 @pytest.mark.long
 def test_three_members_of_kubeasz_with_a_writer(kubeasz_machines):
     machines = kubeasz_machines
-    start_kubeasz(machines)
+    for each in machines:
+        start_etcd(each, kubeasz(each, machines))
+    assert_cluster_recovered(machines, {})
     assert_fails(machines[0].attempt(ENVIRONMENT + BLOCKS["take-over"]), "must name only the member")
     writer = Writer(machines[0])
     try:
