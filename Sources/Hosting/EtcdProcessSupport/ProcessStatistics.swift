@@ -43,16 +43,22 @@ package struct ProcessStatistics {
     }
 
     /// The boot time of the machine, in whole Unix seconds. It comes from the clocks, because the
-    /// systemd unit hides `/proc/stat`. It is computed once, so that the reported start time of the
-    /// process stays constant.
-    private static let bootTime: Double = {
+    /// systemd unit hides `/proc/stat`. It follows a step of the clock, as that file does, but not
+    /// the jitter of the two readings, so that the reported start time stays constant.
+    private static var bootTime: Double {
         func seconds(_ clock: clockid_t) -> Double {
             var time = timespec()
             clock_gettime(clock, &time)
             return Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
         }
-        return (seconds(CLOCK_REALTIME) - seconds(CLOCK_BOOTTIME)).rounded(.down)
-    }()
+        let measured = seconds(CLOCK_REALTIME) - seconds(CLOCK_BOOTTIME)
+        return lastBootTime.withLock { last in
+            if abs(measured - last) > 0.5 { last = measured }
+            return last.rounded(.down)
+        }
+    }
+
+    private static let lastBootTime = Locked(0.0)
 
     private static func read(_ path: String) -> String? {
         (try? PosixFileSystem().readToEnd(path)).map { String(decoding: $0, as: UTF8.self) }

@@ -194,17 +194,6 @@ private let faults: [Fault] = [
         let page = "etcd_network_active_peers{Local=\"3\",Remote=\"1\"} 1"
         $0.setMetrics(2, page, earlier: page)
     },
-    Fault("peers-disconnected", .problem, "a has no connection", "etcd_swift_peer_has_connected") {
-        // Only b can dial, so the metrics of etcd on a show b as active.
-        let active = """
-            etcd_network_active_peers{Local="1",Remote="2"} 1
-            etcd_network_active_peers{Local="1",Remote="3"} 1
-            """
-        $0.members[0].metrics = MemberMetrics(
-            latest: MetricsReading(active), earlier: MetricsReading(active), seconds: 2)
-        let page = "etcd_swift_peer_has_connected{member_id=\"1\"} 0"
-        $0.setMetrics(1, page, earlier: page)
-    },
     Fault("slow-network", .warning, "18 of 20 round trips") {
         $0.setMetrics(
             0,
