@@ -1,6 +1,7 @@
 //  The part of the apply role that makes snapshots (for the disk, for followers and for backups)
 //  and restores the snapshots that the leader sends.
 
+import EtcdAuth
 import EtcdBackend
 import EtcdMVCC
 import EtcdMembership
@@ -89,12 +90,26 @@ extension ApplyRole {
                 snapshot = Snapshot(
                     metadata: snapshot.metadata, data: ClusterRecords.saved(members.snapshot))
             }
+            warnOfTokens(of: peer)
             databases.put(v3.backend.committedSnapshot(), for: peer, now: now)
             outputs.append(.consensus(.snapshotReady(snapshot, peer: peer)))
         } catch {
             databaseRejected(error, "cannot make a snapshot for a follower", &outputs)
             snapshotRequests.reject(peer, now: now)
         }
+    }
+
+    /// Warns if the peer runs an etcd that may not enable simple tokens when a snapshot enables
+    /// authentication (etcd's issues 9629 and 13134). The releases are the oldest that we have seen
+    /// without that fault.
+    private func warnOfTokens(of peer: MemberID) {
+        guard v3.auth.isEnabled,
+            let etcd = peers?.etcdPeers(in: members).first(where: { $0.member.id == peer }),
+            etcd.release.lacksFix(of: (4, 23), (5, 16))
+        else { return }
+        logger.warning(
+            "sending a snapshot to an old etcd; restart that member if it then rejects all tokens",
+            metadata: ["remote-peer-id": "\(peer)", "release": "\(etcd.release)"])
     }
 
     mutating func openDatabase(

@@ -86,7 +86,7 @@ extension SemanticVersion {
     ///
     /// - Parameter releases: the first releases of etcd 3 with the fix, in ascending order. Later
     ///   minor versions have it from the beginning, and earlier ones never got it.
-    fileprivate func lacksFix(of releases: (minor: Int, patch: Int)...) -> Bool {
+    package func lacksFix(of releases: (minor: Int, patch: Int)...) -> Bool {
         guard let first = releases.first(where: { $0.minor >= minor }) else { return false }
         return self < SemanticVersion(major: 3, minor: first.minor, patch: first.patch)
     }
