@@ -170,13 +170,14 @@ def test_recovery_from_an_empty_permission(closing):
     assert mixed.agree() and "inconsistency" not in ours.current_log()
 
 
-@pytest.mark.parametrize("newcomer", ["empty", "etcd", "lagging"])
+@pytest.mark.parametrize("newcomer", ["empty", "etcd", "etcd 3.5", "lagging"])
 @pytest.mark.long_except("empty")
 def test_member_that_catches_up_after_the_migration(closing, newcomer):
     """etcd has applied an entry that we reject, and it is still in the WAL of every member."""
-    if not ETCD34.available:
-        pytest.skip(f"needs etcd {ETCD34}")
-    cluster = closing(ETCD34.cluster(3))
+    etcd = ETCD35 if newcomer == "etcd 3.5" else ETCD34
+    if not etcd.available:
+        pytest.skip(f"needs etcd {etcd}")
+    cluster = closing(etcd.cluster(3))
     first, second, late = cluster.members
     for member in cluster.members:
         member.flags = [*member.flags, "--bcrypt-cost=4"]
@@ -200,8 +201,13 @@ def test_member_that_catches_up_after_the_migration(closing, newcomer):
     assert_recovered([first, second], {"old": "2"}, down=[late], user=("root", "secret"))
     if newcomer != "lagging":
         shutil.rmtree(late.data_dir)
-    (ETCD34 if newcomer == "etcd" else OURS).run_by(late)
+    (etcd if newcomer.startswith("etcd") else OURS).run_by(late)
     late.start(["--initial-cluster-state=existing"])
+    wait_for_log(late, "ready to serve client requests")
+    if "restart that member" in first.current_log() + second.current_log():
+        assert newcomer == "etcd 3.5"
+        late.terminate()
+        late.start()
     assert_recovered(cluster.members, {"old": "2"}, user=("root", "secret"))
     revisions = {re.search(r"(?m)^etcd_debugging_auth_revision (\d+)", metrics(member))[1] for member in cluster.members}
     assert len(revisions) == 1

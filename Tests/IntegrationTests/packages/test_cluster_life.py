@@ -42,7 +42,7 @@ class Life:
         assert_cluster_recovered(self.members, {})
         # etcd-swift rejects the last permission, so a member that replays it gets another auth revision.
         first.ask(f"""export {only(first)}
-            for n in $(seq {MEGABYTES}); do head -c 750000 /dev/urandom | base64 -w0 | etcdctl put bulk/$n; done
+            for n in $(seq {MEGABYTES}); do seq $n 999999 | head -c 1000000 | etcdctl put bulk/$n; done
             etcdctl user add root:PASSWORD; etcdctl user grant-role root root
             etcdctl user add app:secret; etcdctl role add app; etcdctl user grant-role app app
             etcdctl role grant-permission --prefix app readwrite writer/

@@ -197,6 +197,7 @@ def test_last_step(set_up, unit):
         expected = state(alone, "etcd-swift")
         backups = alone.shell("ls /srv/backups")
         harness.eventually(lambda: alone.shell("ls /srv/backups") != backups, 60, "a backup by our user")
+        alone.shell("rm -r /srv/backups")
     if unit != "volume":
         alone.reboot()
         wait_for_health(alone)
@@ -320,6 +321,9 @@ def test_peer_certificates_without_names(kubeasz_machines):
     assert "peers will reject /root/peer-infra1.crt" in refused.stdout
     for _ in range(2):
         assert_fails(first.attempt(f"{ENVIRONMENT}\nexport {only(first)}\n{BLOCKS['take-over']}"), "cannot connect")
+    assert_fails(first.attempt(f"{ENVIRONMENT}\nexport {only(first)}\n{BLOCKS['migration-finish']}"), "cannot connect")
+    assert_fails(first.attempt(f"{ENVIRONMENT}\nexport {only(second)}\n{BLOCKS['give-back']}"), "is another member")
+    assert_fails(first.attempt(BLOCKS["give-back"].strip() + " etcd-swift"), "was not switched")
     first.ask(f"export {only(first)}\n{BLOCKS['give-back']}")
 
 

@@ -237,7 +237,7 @@ struct V2KeysCopyTests {
     func closedLog() throws {
         var member = V2Member()
         var outputs = member.apply([.v2(put, at: 1), .v3(.clusterVersionSet("3.5.0"), at: 2)])
-        #expect(closedLogs(outputs).isEmpty)
+        #expect(closedLogs(outputs) == [1], "only the first entry, for an empty member")
         outputs = member.apply([.v3(.version37, at: 3), .put(bytes: 1, at: 4)])
         #expect(closedLogs(outputs) == [1])
         let snapshot = try #require(
@@ -258,7 +258,7 @@ struct V2KeysCopyTests {
         var member = V2Member()
         member.apply(.version37, .put("a", "1"), .put("a", "2"))
         let outputs = member.apply(.clusterVersionSet("3.5.0"))
-        #expect(closedLogs(outputs) == [3])
+        #expect(closedLogs(outputs) == [1, 3])
         #expect(closedLogs(member.apply([.v2(put, at: 5)])).isEmpty)
     }
 

@@ -60,6 +60,21 @@ struct MigrationRulesTests {
         #expect(Diagnosis.contents(measured).count == problems)
     }
 
+    @Test("only the dialled member shows that etcd cannot connect", arguments: [0: 1, 1: 0])
+    func oneDirection(earlier: Int, problems: Int) {
+        var measured = Measurements.healthy()
+        let active = MetricsReading(
+            """
+            etcd_network_active_peers{Local="1",Remote="2"} 1
+            etcd_network_active_peers{Local="1",Remote="3"} 1
+            """)
+        measured.members[0].metrics = MemberMetrics(latest: active, earlier: active, seconds: 2)
+        let name = "etcd_swift_peer_has_connected{member_id=\"1\"}"
+        measured.setMetrics(1, "\(name) 0", earlier: "\(name) \(earlier)")
+        let summaries = Diagnosis.brokenLinks(measured).map(\.summary)
+        #expect(summaries == Array(repeating: "a cannot reach b", count: problems))
+    }
+
     @Test("an unverified entry is a problem while its member exists", arguments: [3: 1, 4: 0])
     func unverified(member: Int, problems: Int) {
         var measured = Measurements.healthy()
