@@ -278,13 +278,14 @@ def test_our_package_beside_a_switched_member(set_up, deb, tmp_path, tmp_path_fa
 
 @pytest.mark.long
 def test_name_of_the_process_is_not_evaluated(set_up):
-    # The words of such a name shift the fields of /proc/PID/stat, so that a service could choose its start time.
-    name = "etcd a b c d e"
     alone = set_up()
-    alone.shell(f"cp /usr/bin/etcd /opt/etcd; ln -s etcd '/opt/{name}'")
-    with_keys(alone, {UNIT: f"[Service]\nUser=etcd\nExecStart=/bin/bash -c 'cd /var/lib/etcd; exec -a /opt/etcd "
-                            f"\"/opt/{name}\" --enable-v2'\n"})
-    assert "restarting the service" in alone.attempt(BLOCKS["take-over"]).stdout
+    # A process has the name of the file that it has executed. In an arithmetic expression, this one creates a file.
+    alone.shell("cp /usr/bin/etcd /opt/etcd; mkdir /opt/names; ln -s /opt/etcd $'/opt/names/\\nx[$(>pwned)]\\n'")
+    with_keys(alone, {UNIT: "[Service]\nUser=etcd\nWorkingDirectory=/var/lib/etcd\n"
+                            "ExecStart=/bin/bash -c 'exec -a /opt/etcd /opt/names/* --enable-v2'\n"})
+    result = alone.attempt(BLOCKS["take-over"])
+    assert not alone.file("/root/pwned").exists()
+    assert "restarting the service" in result.stdout
 
 
 @pytest.fixture
