@@ -187,7 +187,8 @@ def test_member_that_catches_up_after_the_migration(closing, newcomer):
             late.terminate()
         harness.eventually(lambda: client.call("UserAdd", name="root", password="secret").ok, 60, "a user")
         done(client.call("RoleAdd", name="alice"))
-        done(client.call("RoleGrantPermission", EMPTY_GRANT[2]))
+        # From 3.5.8 on, etcd rejects it, too. That case only shows that such a member can join.
+        assert client.call("RoleGrantPermission", EMPTY_GRANT[2]).ok or etcd is ETCD35
         done(client.call("UserGrantRole", user="root", role="root"))
         client.put("old", "1")
         done(client.call("AuthEnable"))
