@@ -277,6 +277,24 @@ def test_our_package_beside_a_switched_member(set_up, deb, tmp_path, tmp_path_fa
 
 
 @pytest.mark.long
+def test_separate_member_without_a_quorum_keeps_running(set_up):
+    """Our service is still `activating` then, as it is while it retries for the ports of etcd."""
+    alone = with_keys(set_up(), DEBIAN)
+    alone.file(test_packages.CONF).write_text("""ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:3379
+ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:3379
+ETCD_LISTEN_PEER_URLS=http://127.0.0.1:3380
+ETCD_INITIAL_ADVERTISE_PEER_URLS=http://127.0.0.1:3380
+""")
+    alone.shell("""systemctl start etcd-swift
+        etcd-swift ctl --endpoints=127.0.0.1:3379 member add absent --peer-urls=http://127.0.0.1:3381
+        systemctl stop etcd-swift; systemctl start --no-block etcd-swift""")
+    look = "systemctl show -p ActiveState -p MainPID -p DropInPaths etcd-swift"
+    before = harness.eventually(lambda: "MainPID=0" not in (shown := alone.shell(look)) and shown, 60, "a process")
+    alone.shell(BLOCKS["take-over"])
+    assert "activating" in before and alone.shell(look) == before
+
+
+@pytest.mark.long
 def test_name_of_the_process_is_not_evaluated(set_up):
     alone = set_up()
     # A process has the name of the file that it has executed. In an arithmetic expression, this one creates a file.
