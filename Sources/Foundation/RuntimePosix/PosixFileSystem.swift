@@ -336,7 +336,12 @@ func fileError(_ code: Errno, _ operation: String, _ path: String) -> FileError 
         case .ioError: .inputOutput
         default: .other
         }
+    var disk = statvfs()
+    let lacksInodes =
+        code == .noSpace && statvfs(parentPath(of: path), &disk) == 0 && disk.f_files > 0
+        && disk.f_favail == 0
     return FileError(
-        kind: kind, operation: operation, path: path, reason: code.description,
+        kind: kind, operation: operation, path: path,
+        reason: code.description + (lacksInodes ? " (no inodes are free; see df -i)" : ""),
         adviceTopic: AdviceTopic(errno: code.rawValue, path: path))
 }

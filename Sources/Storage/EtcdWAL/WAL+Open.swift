@@ -164,8 +164,8 @@ extension WAL {
     /// Opens an examined WAL for writing. Its content is durable on return, even if the process
     /// that wrote it was killed before its fsync.
     ///
-    /// If a power failure has torn the last write, the segment is copied to `{name}.broken` and
-    /// that write is discarded. A blank last segment is renamed to `{name}.broken`.
+    /// If a power failure has torn the last write, that write is discarded, and kept in
+    /// `{name}.broken` if the disk has room. A blank last segment is renamed to `{name}.broken`.
     package static func open(_ log: ExaminedWAL, segmentBytes: Int) throws(WALError) -> WAL {
         defer { log.close() }
         let place = log.place
@@ -255,18 +255,25 @@ extension WAL {
     private static func repair(_ segment: HeldSegment, in place: WALDirectory, at offset: Int)
         throws(FileError)
     {
-        let copy = try place.fileSystem.open(
-            segment.path + ".broken", .replace, permissions: WALDirectory.filePermissions)
-        defer { copy.close() }
-        let size = try segment.file.size()
-        var position = 0
-        while position < size {
-            let bytes = try segment.file.read(at: position, count: copyBytes)
-            if bytes.isEmpty { break }
-            try copy.write(bytes, at: position)
-            position += bytes.count
+        let path = segment.path + ".broken"
+        do throws(FileError) {
+            let copy = try place.fileSystem.open(
+                path, .replace, permissions: WALDirectory.filePermissions)
+            defer { copy.close() }
+            let size = try segment.file.size()
+            // Zeros become holes. If space is short, so do the records that stay in the segment.
+            let hasRoom = place.fileSystem.availableBytes(at: place.path) ?? .max > 2 * size
+            for position in stride(from: hasRoom ? 0 : offset, to: size, by: copyBytes) {
+                let bytes = try segment.file.read(at: position, count: copyBytes)
+                if Bytes(bytes).firstNonZeroWord != nil { try copy.write(bytes, at: position) }
+            }
+            try copy.truncate(to: size)
+            try copy.sync()
+        } catch {
+            // No program reads the copy, so a full disk must not prevent a member from starting.
+            if error.kind != .noSpace { throw error }
+            try? place.fileSystem.remove(path)
         }
-        try copy.sync()
         try place.fileSystem.syncDirectory(place.path)
         try segment.file.truncate(to: offset)
         try segment.sync()

@@ -3,6 +3,7 @@ continue without a restart, and no acknowledged write is lost. The data director
 member's mount namespace can see."""
 
 import os
+import pathlib
 import subprocess
 
 import pytest
@@ -42,6 +43,11 @@ class SmallDisk:
     def wrapper(self):
         flags = ["-m"] if os.geteuid() == 0 else ["-U", "--preserve-credentials", "-m"]
         return ["nsenter", *flags, "-t", str(self.holder.pid)]
+
+    def remount(self, options):
+        # Without root, the old options name an owner that the user namespace does not know.
+        harness.run([*self.wrapper(), "mount", "--options-mode=ignore", "-o", f"remount,{options}", self.place],
+                    check=True)
 
     def fill(self):
         """Takes every free byte."""
@@ -151,6 +157,35 @@ def test_full_from_the_start(disk):
         assert "space" in member.log().split("\n", 1)[1].lower()
     finally:
         member.close()
+
+
+@pytest.mark.parametrize("free", [30 << 20, 0], ids=["30 MiB", "nothing"])
+def test_torn_write(disk, closing, free):
+    """A power failure has torn the last write, and there is no room for a second segment."""
+    member = closing(prepare(disk, harness.Member("infra0")))
+    keys = fill(member.start().wait_ready(), 2)
+    member.kill()
+    wal = pathlib.Path(disk.inside, "infra0/member/wal")
+    for path in wal.glob("*.tmp"):
+        path.unlink()
+    segment, = wal.glob("*.wal")
+    with segment.open("r+b") as file:
+        end = len(file.read(1 << 20).rstrip(b"\0"))
+        # A later sector of the write has reached the disk, and the first one has not.
+        file.seek(end + 1024)
+        file.write(b"torn")
+    disk.fill()
+    os.truncate(disk.filler, os.path.getsize(disk.filler) - free)
+    member.start().wait_ready()
+    assert "removed an incomplete write" in member.current_log()
+    assert [b"torn" in path.read_bytes() for path in wal.glob("*.broken")] == [True] * bool(free)
+    assert_recovered([member], keys)
+
+
+def test_no_inodes(disk, closing):
+    disk.remount("nr_inodes=3")
+    member = closing(prepare(disk, harness.Member("infra0")))
+    assert member.start().wait_exit() == 1 and "no inodes are free" in member.log()
 
 
 @pytest.mark.long

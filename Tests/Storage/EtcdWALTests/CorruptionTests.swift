@@ -51,6 +51,19 @@ import Testing
         }
     }
 
+    @Test(arguments: [0, 100]) func aTornWriteIsRepairedOnAFullDisk(freeBytes: Int) throws {
+        let fixture = try CorruptionTests.fixture()
+        let start = frameOffsets(fixture.tail)[8]
+        for position in start..<start + 8 { fixture.tail[position] = 0 }
+        fixture.disk.capacity = fixture.disk.usedBytes + freeBytes
+        let (wal, contents) = try fixture.open()
+        #expect(contents.entries == entries(1...4))
+        #expect(fixture.disk[fixture.path("\(fixture.segments[0]).broken")] == nil)
+        try wal.append(entries: [entry(5)], hardState: nil, mustSync: true)
+        fixture.disk.losePower()
+        #expect(try fixture.contents().entries == entries(1...5))
+    }
+
     @Test func aLostSectorInsideTheLastRecordsIsRepaired() throws {
         let whole = try CorruptionTests.fixture().tail
         let offsets = frameOffsets(whole)

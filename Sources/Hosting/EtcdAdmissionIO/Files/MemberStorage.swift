@@ -39,11 +39,12 @@ package struct MemberStorage: Sendable {
         }
         guard case .restart = mode else { return (opened, Cluster()) }
         if let tear = opened.tear {
+            let hasCopy = (try? fileSystem.info("\(tear.path).broken")) != nil
             logger.warning(
                 "removed an incomplete write from the end of the WAL",
                 metadata: [
                     "path": "\(tear.path)", "offset": "\(tear.offset)",
-                    "copy": "\(tear.path).broken",
+                    "copy": hasCopy ? "\(tear.path).broken" : "none, because the disk is full",
                 ])
         }
         for path in opened.corruptedSnapshots {
