@@ -84,7 +84,9 @@ struct BackupDirectory: BackupStore {
             var offset = 0
             while offset < size {
                 // The member's own files may grow during the backup.
-                if BackupName(name) != nil { try await requireSpace(size - offset) }
+                if BackupName(name) != nil || SegmentName(name) != nil {
+                    try await requireSpace(size - offset)
+                }
                 let bytes = try await part(offset, min(BackupTransfer.partBytes, size - offset))
                 let start = offset
                 try await blocking { files in
@@ -130,20 +132,15 @@ struct BackupDirectory: BackupStore {
         try? await blocking { try removeIncomplete($0, before: WallTime(unixNanoseconds: .max)) }
     }
 
-    func spareBytes() async -> Int? {
-        try? await blocking { $0.availableBytes(at: path).map { $0 - limits.reservedBytes(path) } }
-    }
+    func space() async -> BackupSpace? { try? await blocking { _ in limits.space(path) } }
 
     private func requireSpace(_ bytes: Int) async throws(BackupError) {
-        try await blocking { files in
-            let reserve = limits.reservedBytes(path)
-            guard reserve > 0, let free = files.availableBytes(at: path), free - reserve < bytes
-            else { return }
-            throw BackupError(
-                "\(path) has \(SizeText.text(free)) free, but the backup needs "
-                    + "\(SizeText.text(bytes)), and \(SizeText.text(reserve)) stay free for the "
-                    + "member's data on the same file system", kind: .full)
-        }
+        guard let space = try await blocking({ _ in limits.space(path) }), space.spareBytes < bytes
+        else { return }
+        let reserve = ", and \(SizeText.text(space.reserve)) stay free for the member's own data"
+        throw BackupError(
+            "\(path) has \(SizeText.text(space.freeBytes)) free, but the new file needs "
+                + SizeText.text(bytes) + (space.reserve > 0 ? reserve : ""), kind: .full)
     }
 
     /// Deletes the incomplete files of backups and segments that were begun before `limit`.

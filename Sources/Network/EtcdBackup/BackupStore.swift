@@ -37,9 +37,8 @@ package protocol BackupStore: Sendable {
     /// Deletes the incomplete files of all members, after a write has failed for lack of space.
     func reclaimSpace() async
 
-    /// Returns the bytes that further backups may take; `nil` if they are not known. The number is
-    /// negative if the member itself is short of space on the same file system.
-    func spareBytes() async -> Int?
+    /// Measures the free space; `nil` if the store does not tell.
+    func space() async -> BackupSpace?
 }
 
 /// How much time and space the user of a store can give it. The defaults suit a tool.
@@ -53,8 +52,8 @@ package struct StoreLimits: Sendable {
     package var stallSeconds: [Int64] = [10, 30, 90]
     /// Called on any thread before a stalled request is sent again.
     package var reportStall: @Sendable (BackupError) -> Void = { _ in }
-    /// Returns the bytes that must stay free in a directory. It may block.
-    package var reservedBytes: @Sendable (_ path: String) -> Int = { _ in 0 }
+    /// Returns the space in a directory, if some of it must stay free. It may block.
+    package var space: @Sendable (_ path: String) -> BackupSpace? = { _ in nil }
 
     package init() {}
 }

@@ -121,18 +121,18 @@ package struct BackupTask {
         case .list: return .backups(try await store.backups())
         case .readLineage: return .lineage(try await member.lineage())
         case .openDatabase:
-            let spare = await store.spareBytes()
             let opened: BackupImage
             do {
                 opened = try await member.open()
-            } catch  where spare ?? 0 < 0 {
+            } catch {
+                guard await store.space()?.spareBytes ?? 0 < 0 else { throw error }
                 // Opening commits the database, which may need the space of old backups.
                 throw BackupError("\(error), and its disk is short of space", kind: .full)
             }
             pin = Pin(opened, at: clock.now().wall)
             return .opened(
                 size: try BackupEncoder(opened, recipients: recipients).size,
-                corruption: try await opened.check(), spareBytes: spare)
+                corruption: try await opened.check())
         case .save(var name):
             // A store may have reported that it is full only after the last byte.
             guard let time = pin?.time, let image = pin?.view else {
@@ -149,7 +149,10 @@ package struct BackupTask {
             return .done
         case .reclaimSpace:
             await store.reclaimSpace()
-            return .free(bytes: await store.spareBytes())
+            return .space(await store.space())
+        case .measure: return .space(await store.space())
+        case .listSegments(let line):
+            return .segments(try await store.archive(of: line).compactMap(StoredSegment.init))
         case .remove(let file):
             try await store.remove(file)
             return .done

@@ -6,6 +6,16 @@ import RuntimeCore
 /// A member's view of the backup store: the backups of its own line, which of them are corrupted or
 /// missing, and the other lines. It logs the changes that an operator must know about.
 struct BackupInventory: Sendable {
+    /// What the member has done about a lack of space since the newest backup.
+    struct EarlyDeletions {
+        /// The space that it has freed.
+        var bytes = 0
+        /// How often it has waited in vain for space that something else has taken, and when the
+        /// present wait ends.
+        var waits = 0
+        var waitsUntil: Instant?
+    }
+
     /// How many bytes of earlier backups are verified again after each new backup. At least one
     /// backup is verified, whatever its size.
     private static let checkedBytesMax = 256 << 20
@@ -17,7 +27,14 @@ struct BackupInventory: Sendable {
     private let logger: Logger
     /// The backups of this member's line at the last attempt, oldest first. Only these are ever
     /// deleted.
-    private(set) var own: [StoredBackup] = []
+    private(set) var own: [StoredBackup] = [] {
+        didSet { if own.last != oldValue.last { earlyDeletions = EarlyDeletions() } }
+    }
+    /// The ID of that line.
+    private(set) var line = ""
+    var earlyDeletions = EarlyDeletions()
+    /// Whether backups were deleted early since the last completed interval.
+    private var isStoreFull = false
     /// The other lines at the last attempt.
     private var otherLines: [BackupLine] = []
     /// The IDs of other lines that were found to have a higher revision than this member.
@@ -28,7 +45,8 @@ struct BackupInventory: Sendable {
     /// Backups that were reported as corrupted or missing.
     private var lost: Set<BackupName> = []
     private var hasLoggedRefusal = false
-    private var retentionFits = true
+    /// The number of backups that the last warning has promised; `nil` if the retention fits.
+    private var promised: Int?
 
     init(_ settings: BackupProcedure.Settings, metrics: BackupMetrics, logger: Logger) {
         self.settings = settings
@@ -46,6 +64,7 @@ struct BackupInventory: Sendable {
         reportOthers(others, lineage)
         liveLines = liveLines.filter { now < $0.value.advanced(bySeconds: 86_400) }
         own = line?.backups ?? []
+        self.line = lineage.line
         let later = others.count { line?.wasReplaced(by: $0) == true }
         metrics.update { $0.laterLines = later }
         hasLoggedRefusal = false
@@ -70,12 +89,18 @@ struct BackupInventory: Sendable {
         logger.warning("cannot delete an old backup", metadata: ["error": "\(error)"])
     }
 
-    /// Returns the number of corrupted or missing backups. First forgets those that precede the
-    /// oldest backup of the line.
-    mutating func countUnusable() -> Int {
+    /// Updates the metrics when an interval has got its backup. Forgets the corrupted and missing
+    /// backups that precede the oldest one of the line.
+    mutating func noteCompletion() {
         let oldest = own.first?.name.index ?? 0
         lost = lost.filter { $0.index >= oldest }
-        return lost.count
+        metrics.note(newest: own.last)
+        metrics.update {
+            $0.consecutiveFailures = 0
+            $0.unusable = lost.count
+            $0.isStoreFull = isStoreFull
+        }
+        isStoreFull = false
     }
 
     // MARK: Deleting
@@ -90,32 +115,30 @@ struct BackupInventory: Sendable {
         return own.filter { expired.contains($0) || older.contains($0) }
     }
 
-    /// Chooses from `backups`, oldest first, until their total size reaches `bytes` or none are
-    /// left. Returns the chosen backups and their total size.
-    func oldest(of backups: [StoredBackup], bytes: Int) -> (chosen: [StoredBackup], bytes: Int) {
-        var chosen: [StoredBackup] = []
-        var freed = 0
-        for backup in backups where freed < bytes {
-            chosen.append(backup)
-            freed += backup.file.size
-        }
-        return (chosen, freed)
+    mutating func noteEarlyDeletion(count: Int, bytes: Int) {
+        earlyDeletions.bytes += bytes
+        isStoreFull = true
+        logger.warning(
+            "backup store is full; deleting the oldest backups early",
+            metadata: [
+                "url": "\(settings.url)", "count": "\(count)", "recommended": "\(spaceAdvice)",
+            ])
     }
 
-    /// Warns once when the store is too small for the retention, long before the store is full.
-    mutating func checkRetention(backupBytes: Int, spareBytes: Int) {
-        let room = own.reduce(spareBytes) { $0 + $1.file.size }
-        // A new backup is saved before the oldest one is deleted.
-        let possible = max(0, room / backupBytes - 1)
+    /// Warns when the store is too small for the retention, long before the store is full. Warns
+    /// again when the room has shrunk by a tenth.
+    mutating func checkRetention(_ search: RoomSearch) {
+        let possible = search.capacity
         let wanted =
             settings.retention.count(by: settings.schedule) ?? own.count + Self.backupsAhead
-        defer { retentionFits = possible >= wanted }
-        guard possible < wanted, retentionFits else { return }
+        if possible >= wanted { promised = nil }
+        guard possible < wanted, possible + possible / 10 < promised ?? .max else { return }
+        promised = possible
         logger.warning(
             "the backup retention does not fit into the store",
             metadata: [
                 "url": "\(settings.url)", "room-for-backups": "\(possible)",
-                "backup-size": "\(SizeText.text(backupBytes))",
+                "backup-size": "\(SizeText.text(search.backupBytes))",
                 "recommended": "add space, use another disk, or keep fewer by --backup-retention",
             ])
     }
@@ -182,7 +205,10 @@ struct BackupInventory: Sendable {
         let all = Set(own).union(line?.backups ?? []).sorted { $0.order < $1.order }
         let expired = settings.retention.expired(all, by: settings.schedule, at: now)
         let explained = Set(backups).union(expired)
-        for backup in all where !explained.contains(backup) {
+        // If the retention does not fit, another member may have deleted the oldest backups early.
+        let early = promised == nil ? [] : all.dropLast(BackupSchedule.Retention.minimum)
+        let deleted = early.prefix { $0.name != line?.backups[0].name }.count
+        for backup in all.dropFirst(deleted) where !explained.contains(backup) {
             report(
                 backup, "an earlier backup is missing or has another size",
                 ["url": "\(settings.url)/\(backup.file.name)"])

@@ -1,4 +1,4 @@
-//  The settings, queries and events of `BackupProcedure`.
+//  The settings, queries, events and phases of `BackupProcedure`.
 
 import RuntimeCore
 
@@ -30,8 +30,12 @@ extension BackupProcedure {
         case save(BackupName)
         /// Read a file, and verify its SHA-256. Response: `done`.
         case check(StoredFile)
-        /// Delete incomplete files to free space. Response: `free`.
+        /// Measure the free space. Response: `space`.
+        case measure
+        /// Delete incomplete files, and then measure. Response: `space`.
         case reclaimSpace
+        /// List the archive of a line, oldest first. Response: `segments`.
+        case listSegments(line: String)
         /// Delete a backup. Response: `done`.
         case remove(StoredFile)
         /// Delete the archive segments that have no entry after this backup. Response: `done`.
@@ -46,12 +50,38 @@ extension BackupProcedure {
         case backups([StoredBackup])
         case lineage(BackupLineage)
         /// The size that the backup will have, and the corruption that was found in the database.
-        /// `spareBytes` is as for `free`.
-        case opened(size: Int, corruption: [String], spareBytes: Int? = nil)
+        case opened(size: Int, corruption: [String])
         case saved(StoredFile)
-        /// The bytes that backups may still take; `nil` if they are not known. The number is
-        /// negative if the member is short of space on the same file system.
-        case free(bytes: Int?)
+        /// `nil` if the store does not tell its space.
+        case space(BackupSpace?)
+        case segments([StoredSegment])
         case failed(BackupError)
+    }
+
+    /// A backup that is being made.
+    struct Draft {
+        let name: BackupName
+        let began: Instant
+        var size = 0
+        /// The errors of the attempts for which the store had no room.
+        var rejections: [BackupError] = []
+    }
+
+    /// The response for which the procedure waits. An optional draft is a backup that needs room.
+    enum Phase {
+        case idle, listing
+        /// Measuring the space between two backups.
+        case watching
+        case readingLineage([StoredBackup])
+        /// Verifying the newest backup. If it is not intact, this member makes a new backup, with
+        /// the name in `otherwise`.
+        case checkingNewest(StoredBackup, otherwise: BackupName, member: UInt64)
+        case saving(Draft)
+        case checkingEarlier(StoredBackup, rest: ArraySlice<StoredBackup>)
+        case measuring(Draft?)
+        case listingSegments(RoomSearch, Draft?)
+        case checkingMinimum(StoredBackup, RoomSearch, Draft?)
+        case removing(StoredBackup, rest: ArraySlice<StoredBackup>, Draft?)
+        case removingSegments(rest: ArraySlice<StoredBackup>, Draft?)
     }
 }

@@ -11,50 +11,11 @@ package import RuntimeCore
 package struct BackupProcedure: Procedure {
     package typealias Step = ProcedureStep<Query, Never>
 
-    /// A backup that is being made.
-    private struct Draft {
-        let name: BackupName
-        let began: Instant
-        var size = 0
-        /// The error of the last attempt, for which the store had no room.
-        var noRoom: BackupError?
-    }
-
-    /// The state of an attempt to free space in a full store, by deleting backups that the
-    /// retention would still keep.
-    private struct Shortage {
-        let draft: Draft
-        /// `wanted` is the number of bytes to free. If less than `required` can be freed, no backup
-        /// is deleted.
-        let wanted: Int
-        let required: Int
-        /// The candidates for deletion: the backups that are older than the verified ones.
-        var older: [StoredBackup]
-        var verified = 0
-    }
-
-    /// The response for which the procedure waits.
-    private enum Phase {
-        case idle, listing
-        case readingLineage([StoredBackup])
-        /// Verifying the newest backup. If it is not intact, this member makes a new backup, with
-        /// the name in `otherwise`.
-        case checkingNewest(StoredBackup, otherwise: BackupName, member: UInt64)
-        case opening(Draft)
-        case saving(Draft)
-        case reclaiming(Draft, BackupError)
-        case checkingMinimum(StoredBackup, Shortage)
-        case checkingEarlier(StoredBackup, rest: ArraySlice<StoredBackup>)
-        /// Deleting old backups. If there is a draft, they are deleted to make room for it.
-        case removing(StoredBackup, rest: ArraySlice<StoredBackup>, Draft?)
-        case removingSegments(rest: ArraySlice<StoredBackup>, Draft?)
-    }
-
     /// The longest sleep. It is limited because the wall clock may be changed in the meantime.
     private static let pauseMaxNanoseconds: Int64 = 60_000_000_000
-    /// How often backups may be deleted early to make room for one new backup. If that does not
-    /// help, something else is filling the store.
-    private static let earlyRemovalsMax = 2
+    /// How often a lasting shortage may cost backups before a new one succeeds. If that does not
+    /// help, deletions free no space, as under snapshots of the file system.
+    private static let waitsMax = 2
     /// The time that another process with this member's data is given to complete a due backup, and
     /// so to reveal that it exists.
     private static let backupNanosecondsMax: UInt64 = 3_600_000_000_000
@@ -103,8 +64,10 @@ package struct BackupProcedure: Procedure {
     /// Whether the deletion of expired backups was postponed because `aloneAt` had not been
     /// reached.
     private var owesRemoval = false
-    /// How often backups were deleted early for space since the last completed interval.
-    private var earlyRemovals = 0
+    /// Whether the present attempt still lacks its backup. If not, it only makes room.
+    private var needsBackup = false
+    /// When to look for room again, after the archive has got none.
+    private var searchAt = Instant(nanoseconds: 0)
     /// The members under the alarm CORRUPT at the last attempt, so that each change is logged once.
     private var reportedSuspects: [UInt64] = []
     private var idleReason = ""
@@ -153,9 +116,7 @@ package struct BackupProcedure: Procedure {
                 explain(.info, "the store already has the backup of this interval")
             }
             return owesRemoval ? removeExpired() : complete()
-        case (.opening(var draft), .opened(let size, let corruption, let spare)),
-            (.saving(var draft), .opened(let size, let corruption, let spare)):
-            if let spare { inventory.checkRetention(backupBytes: size, spareBytes: spare) }
+        case (.saving(var draft), .opened(let size, let corruption)):
             if let first = corruption.first {
                 return fail(
                     "the database of this member has "
@@ -164,18 +125,28 @@ package struct BackupProcedure: Procedure {
                             : "\(corruption.count) errors, such as: \(first)"))
             }
             draft.size = size
-            return save(draft)
+            return proceed(draft)
         case (.saving(let draft), .saved(let file)):
             return finish(draft, as: file)
-        case (.saving(let draft), .failed(let failure)) where failure.kind == .full,
-            (.opening(let draft), .failed(let failure)) where failure.kind == .full:
-            return request(.reclaimSpace, .reclaiming(draft, failure))
-        case (.reclaiming(let draft, let failure), .free(let bytes)):
-            return findRoom(for: draft, after: failure, free: bytes)
-        case (.checkingMinimum(let backup, var shortage), _):
+        case (.saving(var draft), .failed(let failure)) where failure.kind == .full:
+            draft.rejections.append(failure)
+            return request(.reclaimSpace, .measuring(draft))
+        case (.watching, .space(let space)):
+            guard findShortage(in: space, for: nil)?.missingBytes ?? 0 > 0,
+                now.monotonic >= searchAt
+            else { return rest() }
+            return request(.list, .listing)
+        case (.measuring(let draft), .space(let space)):
+            guard let search = findShortage(in: space, for: draft) else { return proceed(draft) }
+            return request(.listSegments(line: inventory.line), .listingSegments(search, draft))
+        case (.listingSegments(var search, let draft), .segments(let segments)):
+            search.add(inventory.own, segments)
+            inventory.checkRetention(search)
+            return makeRoom(search, for: draft)
+        case (.checkingMinimum(let backup, var search, let draft), _):
             inventory.noteCheck(of: backup, error: error)
-            if error == nil { shortage.verified += 1 }
-            return makeRoom(shortage)
+            if error == nil { search.verified += 1 } else { search.candidates -= 1 }
+            return makeRoom(search, for: draft)
         case (.checkingEarlier(let backup, let rest), _):
             inventory.noteCheck(of: backup, error: error)
             return checkEarlier(rest)
@@ -218,31 +189,33 @@ package struct BackupProcedure: Procedure {
         attempt.position = position
         attempt.voters = voters
         noteSuspects()
-        let start = schedule.start(of: attempt.time)
         isAlone = now.monotonic >= aloneAt
-        if completed == start, !(owesRemoval && isAlone) { return sleepUntilNextInterval() }
-        let due = schedule.slot(position, of: voters, from: start)
-        if attempt.time < due, requiredIndex == nil {
-            if inherited == nil { explain(.info, "its first turn is at \(CivilDate(due).text())") }
-            return sleep(until: due)
-        }
-        return request(.list, .listing)
+        let isCompleted = completed == schedule.start(of: attempt.time)
+        needsBackup =
+            attempt.time >= nextSlot || requiredIndex != nil
+            || isCompleted && owesRemoval && isAlone
+        if needsBackup { return request(.list, .listing) }
+        if inherited == nil { explain(.info, "its first turn is at \(CivilDate(nextSlot).text())") }
+        // The archive uses up the room for the next backup, which old backups must then give back.
+        return archive == nil ? rest() : request(.measure, .watching)
+    }
+
+    /// The member's slot in the first interval that has no backup.
+    private var nextSlot: WallTime {
+        let start = schedule.start(of: attempt.time)
+        let skipped = completed == start ? schedule.intervalNanoseconds : 0
+        return schedule.slot(
+            attempt.position, of: attempt.voters, from: start.advanced(byNanoseconds: skipped))
     }
 
     /// Ends a successful attempt: the newest backup of the line is from this interval, and
     /// verified.
     private mutating func complete() -> Step {
-        let unusable = inventory.countUnusable()
-        metrics.note(newest: inventory.own.last)
-        metrics.update {
-            $0.consecutiveFailures = 0
-            $0.unusable = unusable
-            $0.isStoreFull = earlyRemovals > 0
-        }
+        inventory.noteCompletion()
         completed = schedule.start(of: attempt.time)
         requiredIndex = nil
-        earlyRemovals = 0
-        return sleepUntilNextInterval()
+        needsBackup = false
+        return request(.measure, .measuring(nil))
     }
 
     /// Logs why this member makes no backup, unless the reason is the same as before.
@@ -254,15 +227,20 @@ package struct BackupProcedure: Procedure {
     }
 
     private mutating func fail(_ reason: String) -> Step {
+        guard needsBackup else {
+            logger.warning("cannot make room for the next backup", metadata: ["error": "\(reason)"])
+            searchAt = now.monotonic.advanced(byNanoseconds: schedule.shortageNanoseconds / 10)
+            return rest()
+        }
         metrics.noteFailure()
         logger.error("backup failed", metadata: ["url": "\(settings.url)", "error": "\(reason)"])
         return sleepBriefly()
     }
 
-    private mutating func sleepUntilNextInterval() -> Step {
-        let next = schedule.start(of: attempt.time).advanced(
-            byNanoseconds: schedule.intervalNanoseconds)
-        return sleep(until: schedule.slot(attempt.position, of: attempt.voters, from: next))
+    /// Sleeps until the next slot, or for one interval of the archive.
+    private mutating func rest() -> Step {
+        let next = archive.map { now.wall.advanced(byNanoseconds: Int64($0.intervalNanoseconds)) }
+        return sleep(until: min(nextSlot, next ?? nextSlot))
     }
 
     /// Ends the attempt, and schedules a retry after a tenth of the interval, at most ten minutes.
@@ -310,6 +288,7 @@ package struct BackupProcedure: Procedure {
             metrics.note(newest: line?.backups.last { $0.name.time < start })
         }
         inventory.update(backups, line: line, others: others, lineage, at: attempt.time)
+        guard needsBackup else { return request(.measure, .measuring(nil)) }
         guard let newest = line?.newest, schedule.start(of: newest.name.time) == start,
             newest.name.index >= requiredIndex ?? 0, !isSuspect(newest), !hasTwin
         else { return open(name, of: lineage.member) }
@@ -388,11 +367,13 @@ package struct BackupProcedure: Procedure {
             return fail("the alarm CORRUPT says that this member's keys may be wrong")
         }
         expectOriginal(within: Self.backupNanosecondsMax)
-        return request(.openDatabase, .opening(Draft(name: name, began: now.monotonic)))
+        return request(.openDatabase, .saving(Draft(name: name, began: now.monotonic)))
     }
 
-    private mutating func save(_ draft: Draft) -> Step {
-        request(.save(draft.name), .saving(draft))
+    /// Saves the draft if there is one, and otherwise ends the attempt.
+    private mutating func proceed(_ draft: Draft?) -> Step {
+        if let draft { return request(.save(draft.name), .saving(draft)) }
+        return needsBackup ? complete() : rest()
     }
 
     private mutating func finish(_ draft: Draft, as file: StoredFile) -> Step {
@@ -423,70 +404,60 @@ package struct BackupProcedure: Procedure {
         return remove(inventory.expired(at: attempt.time)[...], for: nil)
     }
 
-    private mutating func findRoom(for draft: Draft, after error: BackupError, free: Int?) -> Step {
+    /// Compares the space with what is needed. Returns `nil` if the store neither tells its space,
+    /// nor has rejected a file.
+    private mutating func findShortage(in space: BackupSpace?, for draft: Draft?) -> RoomSearch? {
+        guard space != nil || draft != nil || archive?.isRejected == true else { return nil }
+        let estimate = space?.databaseBytes ?? (draft == nil ? inventory.own.last?.file.size : nil)
+        var search = RoomSearch(
+            backupBytes: max(draft?.size ?? 0, estimate ?? 0),
+            pendingBytes: archive?.pendingBytes ?? 0, spareBytes: space?.spareBytes)
+        if search.missingBytes > 0 { return search }
         // A quota can leave less than the file system reports.
-        let missing = free.flatMap { $0 < draft.size ? draft.size - $0 : nil }
-        let mayFit = draft.noRoom == nil && free != nil && missing == nil
-        // Each attempt gives the member its own space back, even if the backup will still not fit.
-        let isMemberShort = draft.noRoom == nil && free ?? 0 < 0
-        var draft = draft
-        draft.noRoom = error
-        if mayFit { return save(draft) }
-        guard settings.retention != .all, earlyRemovals < Self.earlyRemovalsMax || isMemberShort
-        else {
-            return giveUp(draft)
-        }
-        var required = missing ?? draft.size / 2
-        if isMemberShort { required = min(required, Limits.walSegmentBytes) }
-        return makeRoom(
-            Shortage(
-                draft: draft, wanted: missing ?? draft.size, required: required,
-                older: inventory.own))
+        if let draft, draft.rejections.count > 1 { search.spareBytes = nil }
+        inventory.earlyDeletions.waitsUntil = nil
+        return search
     }
 
-    /// Deletes the oldest backups to make room, although the retention would keep them. First
-    /// verifies the newer backups that are always kept. Deletes nothing if that would free less
-    /// than `shortage.required` bytes.
-    private mutating func makeRoom(_ shortage: Shortage) -> Step {
-        var shortage = shortage
-        if shortage.verified < BackupSchedule.Retention.minimum,
-            let backup = shortage.older.popLast()
-        {
-            return request(.check(backup.file), .checkingMinimum(backup, shortage))
-        }
-        let (chosen, freed) = inventory.oldest(of: shortage.older, bytes: shortage.wanted)
-        guard freed >= shortage.required else { return giveUp(shortage.draft) }
-        guard isAlone else {
+    /// Deletes the oldest backups as `search` decides, although the retention would keep them.
+    /// First verifies the newer backups that are always kept.
+    private mutating func makeRoom(_ search: RoomSearch, for draft: Draft?) -> Step {
+        guard search.missingBytes > 0, draft != nil || archive != nil else { return proceed(draft) }
+        let problem = draft?.rejections.last?.description ?? "\(settings.url) is full"
+        let advice = "add space, or see troubleshooting.md#backup-store-is-full"
+        let early = inventory.earlyDeletions
+        let mayTry = settings.retention != .all && early.waits < Self.waitsMax
+        let end =
+            early.waitsUntil ?? now.monotonic.advanced(byNanoseconds: schedule.shortageNanoseconds)
+        switch search.verdict(freed: early.bytes, hasWaited: now.monotonic >= end) {
+        case .wait where mayTry:
+            inventory.earlyDeletions.waitsUntil = end
+            let seconds = end.nanoseconds(since: now.monotonic) / 1_000_000_000 + 1
             return fail(
-                "\(shortage.draft.noRoom?.description ?? ""); after a restart, the deletion of "
-                    + "old backups pauses for up to two backup intervals; add space, or see "
-                    + "troubleshooting.md#backup-store-is-full")
+                "\(problem); something else has taken the space, so old backups are deleted only "
+                    + "if that lasts for another \(seconds) s; \(advice)")
+        case .delete where mayTry && !isAlone:
+            return fail(
+                "\(problem); after a restart, the deletion of old backups pauses for up to two "
+                    + "backup intervals; \(advice)")
+        case .delete(let count, let bytes) where mayTry && mayRemove:
+            if let backup = search.unverified {
+                return request(.check(backup.file), .checkingMinimum(backup, search, draft))
+            }
+            inventory.noteEarlyDeletion(count: count, bytes: bytes)
+            if now.monotonic >= end {
+                inventory.earlyDeletions = .init(waits: early.waits + (draft == nil ? 0 : 1))
+            }
+            return remove(inventory.own.prefix(count), for: draft)
+        default:
+            inventory.earlyDeletions.waitsUntil = nil
+            return fail(
+                "\(problem); no more backups can be deleted safely: \(inventory.spaceAdvice)")
         }
-        guard mayRemove else { return giveUp(shortage.draft) }
-        earlyRemovals += 1
-        logger.warning(
-            "backup store is full; deleting the oldest backups early",
-            metadata: [
-                "url": "\(settings.url)", "count": "\(chosen.count)",
-                "recommended": "\(inventory.spaceAdvice)",
-            ])
-        return remove(chosen[...], for: shortage.draft)
-    }
-
-    private mutating func giveUp(_ draft: Draft) -> Step {
-        fail(
-            "\(draft.noRoom?.description ?? ""); no more backups can be deleted safely: "
-                + inventory.spaceAdvice)
     }
 
     private mutating func remove(_ backups: ArraySlice<StoredBackup>, for draft: Draft?) -> Step {
-        if let backup = backups.first, mayRemove {
-            return request(
-                .remove(backup.file), .removing(backup, rest: backups.dropFirst(), draft))
-        } else if let draft {
-            return save(draft)
-        } else {
-            return complete()
-        }
+        guard let backup = backups.first, mayRemove else { return proceed(draft) }
+        return request(.remove(backup.file), .removing(backup, rest: backups.dropFirst(), draft))
     }
 }

@@ -23,6 +23,10 @@ package struct BackupSchedule: Sendable {
 
     package init(intervalNanoseconds: Int64) { self.intervalNanoseconds = intervalNanoseconds }
 
+    /// How long a shortage of space that the member has not caused must last before it costs old
+    /// backups: ten intervals, and at most an hour.
+    var shortageNanoseconds: UInt64 { 10 * UInt64(min(intervalNanoseconds, 360_000_000_000)) }
+
     /// Returns the start of the interval that contains `time`.
     package func start(of time: WallTime) -> WallTime {
         let since1970 = max(0, time.unixNanoseconds)

@@ -44,17 +44,36 @@ def await_log(member, text):
 
 
 def test_backups_on_the_data_disk(disk, closing):  # noqa: F811
-    """The member deletes old backups early, to leave room for a WAL that has yet to grow."""
-    # Without root, the old options name an owner that the user namespace does not know.
-    harness.run([*disk.wrapper(), "mount", "--options-mode=ignore", "-o", "remount,size=512m", disk.place], check=True)
+    """The member deletes old backups early, to leave room for a WAL that has yet to grow. It deletes none when a
+    neighbour takes more space than they have."""
+    disk.remount("size=750m")
     member = closing(harness.Member("infra0", flags=backing_up(f"file://{disk.place}/b", "168")))
     member.data_dir, member.wrapper = f"{disk.place}/data", disk.wrapper()
-    put(member.start().wait_ready(), 5, random.randbytes(1 << 20))
+    put(member.start().wait_ready(), 24, random.randbytes(1 << 20))
     await_log(member, "retention does not fit")
     await_log(member, "deleting the oldest backups early")
     await_backups(1, member)
     assert shutil.disk_usage(disk.inside).free > 5 * 64_000_000
+    harness.run(["fallocate", "--length", "280M", disk.filler], check=True)
+    eventually(lambda: metric(member, "consecutive_failures") >= 3, 30, "skipped backups")
+    assert len([*Path(disk.inside).glob("b/*.db")]) > 4
+    disk.free()
+    await_backups(1, member)
     assert_recovered([member], {})
+
+
+def test_archive_in_a_full_store(disk, closing):  # noqa: F811
+    """BackupDiskTests has the rules. This test runs them on a real disk."""
+    member = closing(harness.Member("infra0", flags=[*archiving(f"file://{disk.place}/b"), "--backup-interval", "1s",
+                                                     "--backup-retention", "168"]))
+    member.wrapper = disk.wrapper()
+    disk.remount("size=8m")
+    put(member.start().wait_ready(), 1, random.randbytes(1 << 20))
+    await_log(member, "deleting the oldest backups early")
+    for _ in range(3):
+        before = metric(member, "archive_uploaded_bytes_total")
+        member.put("/key", "value")
+        eventually(lambda: metric(member, "archive_uploaded_bytes_total") > before, 30, "an upload")
 
 
 def test_request_without_a_response(start, closing):

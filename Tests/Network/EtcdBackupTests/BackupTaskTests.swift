@@ -98,47 +98,33 @@ private final class LoneLineage: Sendable {
 
     @Test("A member that is low on disk space keeps old backups whose deletion would not help")
     func deletionWouldNotHelp() async throws {
-        let reserve = Locked(0)
+        let free = Locked(1 << 30)
         var limits = StoreLimits()
-        limits.reservedBytes = { _ in reserve.withLock { $0 } }
+        limits.space = { _ in BackupSpace(freeBytes: free.withLock { $0 }, wal: (0, 5)) }
         let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
         var tasks = [try task(metrics, retention: .newest(100), limits: limits)]
         await pass(hours: 6, &tasks)
         let before = try await store.backups()
-        reserve.withLock { $0 = 1 << 60 }
+        free.withLock { $0 = 200 << 20 }
         await pass(hours: 3, &tasks)
         #expect(try await store.backups() == before && before.count > 2)
     }
 
-    @Test("A growing database gets space from old backups in every attempt, even on a full disk")
-    func growingDatabase() async throws {
-        let size = 100 << 20
-        let lineage = BackupLineage(cluster: 1, member: 1, index: 9, revision: 9, branch: 2)
-        var backups = (0..<8).compactMap {
-            StoredBackup(
-                StoredFile(name: "etcd-2020010\($0 + 1)T000000Z-1-3-1-\($0)-1.db", size: size))
+    @Test("A backup that another member has deleted early is not reported as missing")
+    func sharedFullStore() async throws {
+        var limits = StoreLimits()
+        limits.space = { path in
+            let count = (try? PosixFileSystem().list(path))?.count { $0.hasSuffix(".db") } ?? 0
+            return BackupSpace(freeBytes: (4 - count) * 8_192, databaseBytes: 4_128)
         }
-        let newest = Array(backups.suffix(2))
-        var procedure = BackupProcedure(
-            BackupProcedure.Settings(
-                url: "", intervalNanoseconds: Self.hour, retention: .newest(9)),
-            metrics: BackupMetrics(intervalNanoseconds: Self.hour), random: RandomSource(seed: 1),
-            clock: clock, logger: .silent, slot: { (0, 1) }, suspects: { [] })
-        for _ in 0..<12 {
-            _ = try await procedure.wake(by: clock) { query in
-                switch query {
-                case .list: return .backups(backups)
-                case .readLineage: return .lineage(lineage)
-                case .openDatabase, .save: return .failed(BackupError("no space", kind: .full))
-                case .reclaimSpace: return .free(bytes: -size)
-                case .remove(let file): backups.removeAll { $0.file == file }
-                default: break
-                }
-                return .done
-            }
-            clock.advance(milliseconds: 3_600_000)
+        let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
+        var tasks = try [1, 2].map {
+            try task(metrics, retention: .newest(100), member: $0, limits: limits)
         }
-        #expect(backups == newest)
+        await pass(hours: 8, &tasks)
+        #expect(try await store.backups().count == 4)
+        #expect(text(metrics).contains("\netcd_swift_backup_failures_total 0\n"))
+        #expect(text(metrics).contains("\netcd_swift_backup_lost_total 0\n"))
     }
 
     @Test("A directory that hangs is an error")

@@ -9,9 +9,10 @@ struct SimOptions {
         usage: etcd-sim [--seed N | --seeds COUNT [--first N]] [--workers N] [--verbose]
                         [--until-violation]
                         [--corruption | --operator | --bug NAME | --found-bugs |
-                         --mutation NAME | --mutations]
+                         --mutation NAME | --mutations | --disk-year]
           --corruption             corrupts fsynced data, which the members must repair
           --operator               makes the mistakes of operators, and follows the advice
+          --disk-year              runs a year of backups on a disk that others use, too
           --bug, --found-bugs      runs the seeds with the plan of a found bug, or of each one
           --mutation, --mutations  plants a bug; or each one, which one of the seeds must find
         numbers: from 0 to \(UInt32.max); at least 1 worker
@@ -28,6 +29,7 @@ struct SimOptions {
     var bugs: [FoundBug?] = [nil]
     var mutation: Mutation?
     var triesMutations = false
+    var runsDiskYears = false
     var kind = RunKind.ordinary
 
     init?(_ arguments: [String]) {
@@ -53,6 +55,7 @@ struct SimOptions {
                 mutation = value
             case "--corruption": kind = .corruption
             case "--operator": kind = .operator
+            case "--disk-year": runsDiskYears = true
             case "--found-bugs": bugs = FoundBug.allCases
             case "--mutations": triesMutations = true
             case "--until-violation": endsAtViolation = true
@@ -88,6 +91,8 @@ enum SimCommand {
         var verdict = SimulationVerdict()
         if options.triesMutations {
             verdict = await tryMutations(options)
+        } else if options.runsDiskYears {
+            verdict = await runDiskYears(options)
         } else {
             for bug in options.bugs {
                 let part = await runSeeds(options, bug)
@@ -139,6 +144,22 @@ enum SimCommand {
             let missing = expected.filter { summary.occurrences[$0] == 0 }
             let lines: [String] = missing.map { "these seeds have no \($0.rawValue)" }
             verdict.failures = lines + verdict.failures
+        }
+        return verdict
+    }
+
+    /// Runs a year of backups for each seed, and prints its summary.
+    private static func runDiskYears(_ options: SimOptions) async -> SimulationVerdict {
+        var verdict = SimulationVerdict()
+        await forEach(options.seeds, workers: options.workers) { seed in
+            (seed, Result { try BackupDisk.runYear(seed: seed) })
+        } take: { seed, result in
+            do {
+                print(try result.get())
+                verdict.passed += 1
+            } catch {
+                verdict.failures.append("etcd-sim --disk-year --seed \(seed): \(error)")
+            }
         }
         return verdict
     }

@@ -186,7 +186,7 @@ final class S3Bucket: BackupStore {
     /// Frees nothing. A lifecycle rule of the bucket must delete incomplete uploads.
     func reclaimSpace() async {}
 
-    func spareBytes() async -> Int? { nil }
+    func space() async -> BackupSpace? { nil }
 
     private func path(_ name: String) -> String { "/\(prefix)\(name)" }
 

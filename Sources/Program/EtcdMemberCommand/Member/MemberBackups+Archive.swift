@@ -1,6 +1,5 @@
 //  The uploads of a running member to the archive (`--backup-archive-interval`).
 
-import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
 import EtcdConfig
@@ -76,7 +75,6 @@ extension MemberBackups {
                     try SegmentFile(
                         replica.withoutCredentials(segment), recipients: settings.recipients)
                 }
-                try await checkSpace(in: store, for: file)
                 return .saved(try await store.save(file))
             case .close(let line):
                 try await store.write(
@@ -90,18 +88,5 @@ extension MemberBackups {
             // A stop of the member is no failure of the upload.
             return Task.isCancelled ? nil : .failed(BackupError(store.url, error))
         }
-    }
-
-    /// Throws if the store has no space to spare. Segments must leave room for the next backups,
-    /// without which nothing is ever deleted.
-    private func checkSpace(in store: any BackupStore, for file: SegmentFile) async throws {
-        let reserve = 2 * replica.v3.backend.sizeBytes
-        guard let spare = await store.spareBytes(), spare - file.bytes.count < reserve else {
-            return
-        }
-        throw BackupError(
-            "apart from what the member's data needs, \(store.url) has "
-                + "\(SizeText.text(max(0, spare))) free, and the archive leaves "
-                + "\(SizeText.text(reserve)) for backups", kind: .full)
     }
 }

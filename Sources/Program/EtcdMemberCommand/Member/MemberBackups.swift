@@ -21,9 +21,6 @@ import RuntimePosix
 
 /// Runs the scheduled backups: gives `BackupTask` access to the member's database and state.
 struct MemberBackups: Sendable {
-    /// For how many more segments of a long WAL (`--max-wals`) each backup leaves room.
-    private static let walSegmentsAhead = 8
-
     let settings: BackupSettings
     let metrics: BackupMetrics
     /// `nil` without an archive.
@@ -83,36 +80,23 @@ struct MemberBackups: Sendable {
         limits.reportStall = {
             logger.warning("the backup store does not respond", metadata: ["error": "\($0)"])
         }
-        limits.reservedBytes = reservedBytes
+        limits.space = space
         return try BackupStores.open(
             settings.location, settings.s3, environment: ProcessEnvironment.variables,
             limits: limits)
     }
 
-    /// Returns how many more bytes the member's own files may need on the file system of `path`.
-    private func reservedBytes(at path: String) -> Int {
-        func size(of folder: String, prefix: String = "") -> Int {
-            let files = PosixFileSystem()
-            return ((try? files.list(folder)) ?? []).filter { $0.hasPrefix(prefix) }.reduce(0) {
-                $0 + ((try? files.info("\(folder)/\($1)"))?.size ?? 0)
-            }
-        }
-        var bytes = 0
-        if Self.shareSpace(path, directory.wal) {
-            let kept = replica.configuration.maxWALs == 0 ? .max : replica.configuration.maxWALs
-            let present = size(of: directory.wal) / Limits.walSegmentBytes
-            // Up to four segments follow the last snapshot, and two more files are being prepared.
-            let missing = min(max(4, kept) - present, Self.walSegmentsAhead) + 2
-            bytes += max(0, missing) * Limits.walSegmentBytes
-        }
-        if Self.shareSpace(path, directory.snapshots) {
-            // One half is for the growth until the next backup, and one for a received snapshot. On
-            // a disk that is too small for the quota, the database gets as much as the backups.
-            let quota = Int(replica.v3.quota.bytes ?? .max)
-            let share = size(of: path, prefix: "etcd-") / 2
-            bytes += 2 * max(replica.v3.backend.sizeBytes, min(quota, share))
-        }
-        return bytes
+    /// Measures the file system of `path`, and the member's own files on it.
+    private func space(at path: String) -> BackupSpace? {
+        let files = PosixFileSystem()
+        guard let free = files.availableBytes(at: path) else { return nil }
+        let names = ((try? files.list(directory.wal)) ?? []).filter { !$0.hasSuffix(".broken") }
+        let sizes = names.map { (try? files.info("\(directory.wal)/\($0)"))?.size ?? 0 }
+        return BackupSpace(
+            freeBytes: free, databaseBytes: replica.v3.backend.sizeBytes,
+            hasDatabase: Self.shareSpace(path, directory.snapshots),
+            wal: Self.shareSpace(path, directory.wal)
+                ? (sizes.reduce(0, +), replica.configuration.maxWALs) : nil)
     }
 
     /// Returns whether both paths are on one file system.
@@ -189,13 +173,12 @@ struct MemberBackups: Sendable {
     /// Throws if a slow backup, during which no page is reused, lets the database fill its disk.
     private func checkGrowth(from size: Int) throws(BackupError) {
         let growth = replica.v3.backend.sizeBytes - size
-        guard growth > Limits.walSegmentBytes,
-            let free = PosixFileSystem().availableBytes(at: directory.snapshots),
-            free < reservedBytes(at: directory.snapshots)
+        guard growth > Limits.walSegmentBytes, let space = space(at: directory.snapshots),
+            space.spareBytes < 0
         else { return }
         throw BackupError(
             "the store is too slow: the database has grown by \(SizeText.text(growth)) during the "
-                + "backup, and its disk has only \(SizeText.text(free)) left")
+                + "backup, and its disk has only \(SizeText.text(space.freeBytes)) left")
     }
 
     private func openBackup() async throws -> BackupImage {

@@ -186,11 +186,15 @@ package struct ArchiveProcedure: Procedure {
     private mutating func complete(pause: UInt64) -> Step {
         if consecutiveFailures > 0 { logger.info("archiving works again") }
         consecutiveFailures = 0
+        status.values.withLock { $0.isRejected = false }
         return sleep(pause)
     }
 
     private mutating func fail(_ error: BackupError) -> Step {
-        status.values.withLock { $0.failures += 1 }
+        status.values.withLock {
+            $0.failures += 1
+            $0.isRejected = error.kind == .full
+        }
         if consecutiveFailures % 60 == 0 {
             logger.error(
                 "archiving failed",

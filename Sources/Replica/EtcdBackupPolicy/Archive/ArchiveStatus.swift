@@ -9,6 +9,7 @@ package final class ArchiveStatus: Sendable {
         var gapSince: Instant?
         /// The Raft index that an additional backup must contain.
         var requestedBackup: UInt64?
+        var isRejected = false
         var failures: UInt64 = 0
         var uploadedBytes: UInt64 = 0
     }
@@ -32,6 +33,12 @@ package final class ArchiveStatus: Sendable {
 
     /// Whether `BackupProcedure` should be woken early, because the archive needs a backup.
     package var requestsBackup: Bool { values.withLock { $0.requestedBackup != nil } }
+
+    /// Whether the last turn has failed because the store was full.
+    var isRejected: Bool { values.withLock { $0.isRejected } }
+
+    /// The room that the next uploads need, even if their entries cannot be compressed.
+    var pendingBytes: Int { min(buffer.extent.bytes, 2 * buffer.segmentBytes) }
 
     func takeBackupRequest() -> UInt64? { values.withLock { $0.requestedBackup.take() } }
 

@@ -241,9 +241,15 @@ final class SimulatedBackups {
         case .check(let file):
             job.state.checked = BackupName(file.name)
             request(job) { [self] in check(file.name) }
-        case .reclaimSpace:
-            let free = max(0, store.capacity - store.usedBytes)
-            respond(.free(bytes: random.oneIn(2) ? free : nil), to: job)
+        case .measure, .reclaimSpace:
+            let free = max(0, min(store.capacity - store.usedBytes, 1 << 40))
+            // With an archive, a member keeps room for the next backup and for its entries.
+            if plan.archiveBytes != nil, free < 2 * SimulatedStore.fileBytes {
+                job.state.look.lacksRoom = true
+            }
+            let space = BackupSpace(freeBytes: free, databaseBytes: SimulatedStore.fileBytes)
+            respond(.space(random.oneIn(2) ? space : nil), to: job)
+        case .listSegments: request(job) { [self] in .segments(archive.segments) }
         case .remove(let file): request(job) { [self] in try remove(file.name, job) }
         case .removeSegments(let oldest):
             request(job) { [self] in try removeSegments(before: oldest, job) }

@@ -23,13 +23,13 @@ struct SimulatedStore {
         let wall: WallTime
         /// The backup line that the member's lineage continues.
         var line: String?
-        /// Whether the store has no room for that backup.
+        /// Whether the store has no room for the next backup.
         var lacksRoom = false
         /// The files in which the member has detected corruption.
         var corrupted: Set<BackupName> = []
     }
 
-    static let fileBytes = 1_000
+    static let fileBytes = 16 << 20
     /// An earlier branch of the cluster.
     static let otherBranch: UInt32 = 0xC0B1
 

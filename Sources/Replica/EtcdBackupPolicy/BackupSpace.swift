@@ -1,0 +1,119 @@
+//  The rules for disk space: what backups may take, and which old ones make room (Backups.md).
+
+import RuntimeCore
+
+/// The free space of a backup directory, and what the member needs on the same file system.
+package struct BackupSpace: Sendable {
+    /// For how many more segments of a long WAL (`--max-wals`) there must be room.
+    private static let walSegmentsAhead = 10
+
+    package let freeBytes: Int
+    /// The size of the member's database, which is about that of its next backup.
+    let databaseBytes: Int
+    /// The bytes that neither backups nor the archive may take.
+    package private(set) var reserve = 0
+
+    /// - Parameter wal: the size of the WAL and `--max-wals`; `nil` if the WAL is elsewhere.
+    package init(
+        freeBytes: Int, databaseBytes: Int = 0, hasDatabase: Bool = false,
+        wal: (bytes: Int, maxSegments: Int)? = nil
+    ) {
+        self.freeBytes = freeBytes
+        self.databaseBytes = databaseBytes
+        // One half is for the growth until the next backup, and one for a received snapshot.
+        if hasDatabase { reserve = 2 * databaseBytes }
+        guard let wal else { return }
+        let limit = wal.bytes / Limits.walSegmentBytes + Self.walSegmentsAhead
+        // Up to four segments follow the last snapshot, and two more files are being prepared.
+        let segments = wal.maxSegments == 0 ? limit : min(max(4, wal.maxSegments), limit - 2) + 2
+        reserve += max(0, segments * Limits.walSegmentBytes - wal.bytes)
+    }
+
+    /// The size of the largest file that may be written. Negative if the reserve is not all free.
+    package var spareBytes: Int { freeBytes - reserve }
+
+    /// Returns the space that a file of this size takes on a disk.
+    static func allocated(_ bytes: Int) -> Int { (bytes + 4_095) / 4_096 * 4_096 }
+}
+
+/// The facts from which a member decides whether to delete backups that the retention keeps.
+struct RoomSearch: Sendable {
+    enum Verdict {
+        /// Deleting this many of the oldest backups frees `bytes`.
+        case delete(count: Int, bytes: Int)
+        /// Something else has taken the space, and may give it back soon.
+        case wait
+        /// No permitted deletion makes room for the next backup.
+        case skip
+    }
+
+    /// The backups of the member's line, oldest first, each with the space of the segments that are
+    /// deleted with it.
+    private var backups: [(backup: StoredBackup, segmentBytes: Int)] = []
+    /// The space of the next backup, and of the entries that wait for their upload.
+    let backupBytes: Int
+    let pendingBytes: Int
+    /// `nil` if the store has rejected a file, and does not tell how much space is missing.
+    var spareBytes: Int?
+    /// The number of oldest backups that may be deleted, and of later ones that were found intact.
+    var candidates = 0
+    var verified = 0
+
+    init(backupBytes: Int, pendingBytes: Int, spareBytes: Int?) {
+        self.backupBytes = BackupSpace.allocated(max(1, backupBytes))
+        self.pendingBytes = BackupSpace.allocated(pendingBytes)
+        self.spareBytes = spareBytes
+    }
+
+    /// Adds the files of the member's line. Both lists are sorted, oldest first.
+    mutating func add(_ own: [StoredBackup], _ segments: [StoredSegment]) {
+        var rest = segments[...]
+        backups = zip(own, own.dropFirst().map(\.name.index) + [.max]).map { backup, next in
+            let later = rest.prefix { $0.name.last <= next }
+            rest = rest[later.endIndex...]
+            return (backup, later.reduce(0) { $0 + BackupSpace.allocated($1.file.size) })
+        }
+        candidates = max(0, own.count - BackupSchedule.Retention.minimum)
+    }
+
+    /// The next backup to verify before a deletion; `nil` if enough intact ones remain.
+    var unverified: StoredBackup? {
+        let open = BackupSchedule.Retention.minimum - verified
+        return open > 0 ? backups[candidates + open - 1].backup : nil
+    }
+
+    var missingBytes: Int { backupBytes + pendingBytes - (spareBytes ?? 0) }
+
+    private var sizes: [Int] {
+        backups.map { BackupSpace.allocated($0.backup.file.size) + $0.segmentBytes }
+    }
+
+    /// How many backups of the present size the store can keep, with their segments.
+    var capacity: Int {
+        let segments = backups.reduce(0) { $0 + $1.segmentBytes } / max(1, backups.count - 1)
+        return max(0, sizes.reduce(-missingBytes, +) / (backupBytes + segments))
+    }
+
+    /// Decides what to do about `missingBytes`.
+    ///
+    /// - Parameters:
+    ///   - freed: the bytes that were deleted early since the newest backup.
+    ///   - hasWaited: whether the verdict `wait` has applied for long enough.
+    func verdict(freed: Int, hasWaited: Bool) -> Verdict {
+        var (count, bytes) = (0, 0)
+        for size in sizes.prefix(max(0, candidates)) where bytes < missingBytes {
+            count += 1
+            bytes += size
+        }
+        guard let newest = backups.last, count > 0,
+            bytes + (spareBytes ?? backupBytes / 2) >= backupBytes
+        else { return .skip }
+        // The member's own use explains the room for two intervals, and the growth of the database,
+        // which counts for the database itself and twice in the reserve.
+        let growth = max(0, backupBytes - newest.backup.file.size)
+        let ownUse = 2 * (backupBytes + newest.segmentBytes) + pendingBytes + 3 * growth
+        if freed + missingBytes <= ownUse { return .delete(count: count, bytes: bytes) }
+        if spareBytes == nil { return .skip }
+        return hasWaited ? .delete(count: count, bytes: bytes) : .wait
+    }
+}
