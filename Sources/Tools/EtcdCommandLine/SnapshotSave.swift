@@ -131,7 +131,8 @@ extension SnapshotSave {
                 exitCode: ToolExit.interrupted)
         }
         let path = invocation.arguments[0]
-        ToolOutput.note("fetching snapshot", ["endpoint": settings.endpoints[0]])
+        // Scripts search for the messages of etcd's JSON log.
+        ToolOutput.log("info", "fetching snapshot", ["endpoint": settings.endpoints[0]])
         // Waits up to `--command-timeout` for a member that is restarting. As in etcd, that timeout
         // limits the transfer itself only if the flag was given.
         var settings = settings
@@ -145,6 +146,8 @@ extension SnapshotSave {
         } catch {
             throw ToolError(error.message, exitCode: ToolExit.interrupted)
         }
+        ToolOutput.log("info", "fetched snapshot", ["endpoint": settings.endpoints[0]])
+        ToolOutput.log("info", "saved", ["path": path])
         ToolOutput.write("Snapshot saved at \(path)\n")
         if !version.isEmpty { ToolOutput.write("Server version \(version)\n") }
         return 0

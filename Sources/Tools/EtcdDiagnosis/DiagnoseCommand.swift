@@ -49,9 +49,7 @@ package enum DiagnoseCommand {
         }
         let measured: Measurements
         if invocation.isGiven("data-dir") || invocation.isGiven("config-file") {
-            measured = try await DirectoryMeasurement.run(
-                invocation.text("data-dir"), walDirectory: invocation.text("wal-dir"),
-                settings: invocation.text("config-file"))
+            measured = try await DirectoryMeasurement.run(invocation)
         } else {
             let settings = try ClientFlags.settings(invocation)
             do throws(TLSError) {

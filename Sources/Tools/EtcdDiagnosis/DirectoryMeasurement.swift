@@ -16,27 +16,21 @@ import RuntimePosix
 
 /// Collects the measurements for `diagnose --data-dir` and `diagnose --config-file`.
 enum DirectoryMeasurement {
-    /// Reads all files of the directory.
-    ///
-    /// - Parameters:
-    ///   - root: the directory; empty for that of the settings.
-    ///   - file: the settings file of the member, or empty. It contains the quota and the paths of
-    ///     the certificates.
-    static func run(_ root: String, walDirectory: String, settings file: String)
-        async throws(ToolError) -> Measurements
-    {
-        let loaded = file.isEmpty ? nil : try settings(file)
-        let config = loaded?.config
-        let directory = DataDirectory(
-            root: root.isEmpty ? config?.dataDirectory ?? "" : root,
-            walDirectory: walDirectory.isEmpty ? config?.walDirectory ?? "" : walDirectory)
+    /// Reads all files of the directory. With `--config-file`, also checks those settings and their
+    /// certificates.
+    static func run(_ invocation: ToolInvocation) async throws(ToolError) -> Measurements {
+        let member = try InstalledMember(invocation)
+        let file = invocation.text("config-file")
+        let loaded = file.isEmpty ? nil : try settings(file, member.settings?.environment ?? [:])
+        let config = member.settings?.config
+        let directory = try member.directory()
         var found = Measurements()
         found.now = Int(SystemClock().now().wall.unixNanoseconds / 1_000_000_000)
         found.directory = directory.root
         found.peerPortAccess = (loaded?.notices ?? []).map(\.message).filter {
             $0.contains(ServerConfig.peerPortPower)
         }
-        if let config {
+        if let config = loaded?.config {
             let paths = [config.clientTLS, config.peerTLS].flatMap {
                 [$0.certFile, $0.clientCertFile, $0.trustedCAFile]
             }
@@ -75,11 +69,11 @@ enum DirectoryMeasurement {
         return found
     }
 
-    private static func settings(_ path: String) throws(ToolError)
+    private static func settings(_ path: String, _ environment: [String: String]) throws(ToolError)
         -> (config: ServerConfig, notices: [ConfigNotice])
     {
         let outcome = ConfigLoader.load(
-            arguments: ["--config-file", path], environment: [:],
+            arguments: [], environment: environment,
             readFile: { try PosixFileSystem().readToEnd($0) },
             host: ConfigHost(
                 isInitialized: { _, _ in true }, sharesAuthority: SharedAuthority.exists))

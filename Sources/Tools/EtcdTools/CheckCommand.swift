@@ -13,22 +13,14 @@ enum CheckCommand {
     static let command = ToolCommand(
         use: "check",
         short: "Checks the WAL, snapshots and database of a data directory for corruption",
-        flags: [
-            .text(
-                "data-dir",
-                "Required. Data directory of a stopped member. Nothing in it is changed.",
-                isRequired: true),
-            .text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
-        ], argumentsMax: 0,
+        flags: ProgramCommand.checkOptions, argumentsMax: 0,
         body: { invocation in
             try ResultFormat.check(invocation)
             let format = invocation.text("write-out")
             guard format == "simple" || format == "json" else {
                 throw ResultFormat.unsupported(format)
             }
-            let survey = try DataDirectoryInspection(
-                DataDirectory(
-                    root: invocation.text("data-dir"), walDirectory: invocation.text("wal-dir")))
+            let survey = try DataDirectoryInspection(InstalledMember(invocation).directory())
             ToolOutput.write(format == "json" ? json(survey) : text(survey))
             return survey.isSound == true ? 0 : ToolExit.failure
         })

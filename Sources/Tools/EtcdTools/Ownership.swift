@@ -2,6 +2,7 @@
 //  user.
 
 import EtcdCommandLine
+import EtcdConfig
 import EtcdDataDirectory
 import Glibc
 import RuntimeCore
@@ -19,11 +20,11 @@ struct Ownership {
 
     /// Returns the owner for a restored data directory: the first candidate that is not root, who
     /// owns every new disk. Returns `nil` unless this process runs as root.
-    ///
-    /// - Parameter file: the member's configuration file, which shows its package.
-    static func ofMember(in directory: DataDirectory, configuredBy file: String?) -> Ownership? {
+    static func ofMember(in directory: DataDirectory, _ settings: MemberSettings?) -> Ownership? {
         guard geteuid() == 0 else { return nil }
-        let serviceUser = packages.first { file?.hasPrefix($0.key) == true }?.value
+        let serviceUser =
+            settings?.service?.user
+            ?? packages.first { settings?.file?.hasPrefix($0.key) == true }?.value
         let current = Ownership(of: directory.root)
         var candidates = [
             current, Ownership(of: directory.member), serviceUser.flatMap(Ownership.init(user:)),

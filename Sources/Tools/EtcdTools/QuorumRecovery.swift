@@ -28,10 +28,11 @@ struct QuorumRecovery {
 
     /// Looks into the member's backup store. A store that fails must not hold up the recovery.
     mutating func readStore(_ access: StoreAccess) async {
-        let record = BackupRecord(in: directory, PosixFileSystem())
-        guard let url = access.member?["backup-url"] ?? record?.url else { return }
+        guard let url = access.ownURL else { return }
         do {
-            guard let record else { throw ToolError("the member has recorded no backup line") }
+            guard let record = access.record else {
+                throw ToolError("the member has recorded no backup line")
+            }
             let store = try access.store(at: url, stallSeconds: StoreLimits.memberStallSeconds)
             let lines = BackupLine.all(in: try await store.backups())
             guard let line = lines.first(where: { $0.id == record.line }) else {
@@ -40,8 +41,8 @@ struct QuorumRecovery {
             var words = [
                 "etcd-swift", "snapshot", "restore", url, "--line", line.id, "--move-aside",
             ]
-            for name in StoreAccess.flags.map(\.name) {
-                words += access.invocation.values(name).map { "--\(name)=\($0)" }
+            for name in ["data-dir", "wal-dir"] + StoreAccess.flags.map(\.name) {
+                words += access.invocation.values(name).flatMap { ["--\(name)", $0] }
             }
             let command = words.map { Bytes($0).shellText }.joined(separator: " ")
             stored = (try await store.lastPeriod(of: line), command)
@@ -243,13 +244,11 @@ struct QuorumRecovery {
             if ifRemoved, invocation.text("from") != "peers" {
                 throw ToolError("--if-removed needs --from peers", exitCode: ToolExit.badArguments)
             }
+            let access = try StoreAccess(invocation)
             var recovery = QuorumRecovery(
-                directory: DataDirectory(
-                    root: invocation.text("data-dir"), walDirectory: invocation.text("wal-dir")),
-                peerURLs: urls, discardsNewer: invocation.isOn("discard-newer"))
-            if invocation.text("from") == "log" {
-                await recovery.readStore(try StoreAccess(invocation))
-            }
+                directory: try access.local.directory(), peerURLs: urls,
+                discardsNewer: invocation.isOn("discard-newer"))
+            if invocation.text("from") == "log" { await recovery.readStore(access) }
             let report =
                 switch invocation.text("from") {
                 case "log": try recovery.run()

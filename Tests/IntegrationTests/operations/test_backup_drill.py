@@ -13,8 +13,9 @@ import harness
 import skips
 from harness import eventually
 from test_backup import US, assert_restored, content, listed, metric
-from test_backup_safety import backing_up, put
+from test_backup_safety import await_backups, backing_up, put
 from test_diagnose import diagnose
+from v3_client import Client
 from v3_reference import ETCDUTL35, HAVE35, WHY35
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
@@ -44,6 +45,12 @@ def backup_of_five_keys(member, url):
     return eventually(lambda: next((row for row in listed(url)[0] if row[2] == "6"), None), 30, "a backup")
 
 
+def places_of(cluster):
+    """Returns the replacements for the manual's peer URLs, and for the data directory of its first member."""
+    return {examples.DATA_DIR: cluster.members[0].data_dir,
+            **{f"https://10.0.0.{number}:2380": each.peer for number, each in enumerate(cluster.members, 1)}}
+
+
 def test_total_loss(closing, tmp_path):
     url, key = f"file://{tmp_path}/backups", tmp_path / "backup.key"
     cluster = closing(harness.Cluster(3, flags=[*backing_up(url, "0"), "--backup-recipients", new_key(key)]))
@@ -53,8 +60,7 @@ def test_total_loss(closing, tmp_path):
     cluster.start()
     line = backup_of_five_keys(first, url)[5]
     expected = content(first)
-    places = {"backup.key": key, "file:///var/backups/etcd": url, examples.DATA_DIR: first.data_dir,
-              **{f"https://10.0.0.{number}:2380": each.peer for number, each in enumerate(cluster.members, 1)}}
+    places = {"backup.key": key, "file:///var/backups/etcd": url, **places_of(cluster)}
     examples.run("backup-drill", places, environment=configuration(first))
 
     for member in cluster.members:
@@ -88,6 +94,75 @@ def test_total_loss(closing, tmp_path):
         assert metric(member, "revision_went_back") == 0
     eventually(lambda: int(listed(url)[0][-1][2]) > 10**9, 30, "a backup of the restored cluster")
     assert "has run before" in restore(first, *shlex.split(printed.splitlines()[-1])[3:], "--dry-run").stderr
+
+
+@pytest.mark.parametrize("settings", ["file", "flags"])
+def test_manual_backup(closing, tmp_path, settings):
+    """There is no backup URL, and the tools cannot see the members' flags. The operator follows the errors."""
+    cluster = closing(harness.Cluster(3)).start()
+    first, path = cluster.members[0], tmp_path / "backup.db"
+    put(first, 2)
+    expected = content(first)
+    saved = harness.run([US, "snapshot", "save", path, "--endpoints", first.client], check=True)
+    for member in cluster.members:
+        member.kill()
+    if settings == "file":
+        printed = examples.run("restore", {"backup.db": path, **places_of(cluster)}, environment=configuration(first))
+        for member in cluster.members[1:]:
+            assert restore(member, *shlex.split(printed.splitlines()[-1])[3:]).returncode == 0
+        assert "has no problems" in harness.run([US, "check"], environment=configuration(first)).stdout
+    else:
+        words = [US, "snapshot", "restore", path, "--move-aside"]
+        for flag, value in (("--data-dir", first.data_dir), ("--name", first.name)):
+            refused = harness.run(words)
+            assert refused.returncode != 0 and flag in refused.stderr, refused
+            words += [flag, value]
+        for member, line in zip(cluster.members[1:], harness.run(words, check=True).stdout.splitlines()[-2:]):
+            harness.run([US, *shlex.split(line.replace(first.data_dir, member.data_dir))[1:]], check=True)
+    assert_restored(cluster.start().members, expected)
+    assert f'"msg":"saved","path":"{path}"' in saved.stderr
+
+
+@pytest.fixture
+def production(start, tmp_path):
+    """A stopped member, whose backups are in the directory `backups`."""
+    url = f"file://{tmp_path}/backups"
+    member = start(flags=backing_up(url, "0"))
+    backup_of_five_keys(member, url)
+    member.kill()
+    return member
+
+
+def test_staging_is_restored_again(production, closing, tmp_path):
+    """Its revision keeps rising, as long as it has its old data or its own backups."""
+    staging = closing(harness.Member("staging", flags=backing_up(f"file://{tmp_path}/own")))
+    revision = 0
+    for lost in (None, tmp_path / "own", staging.data_dir):
+        if lost:
+            shutil.rmtree(lost)
+        assert restore(staging, f"file://{tmp_path}/backups", "--move-aside").returncode == 0
+        staging.start().wait_ready()
+        with Client(staging.client) as client:
+            assert client.status().header.revision > revision
+            revision = client.put("key", "value").header.revision
+        await_backups(1, staging)
+        staging.terminate()
+
+
+def test_drill_after_changes(production):
+    """The store has two backup lines after a restore, and then the configuration lists a new member."""
+    assert restore(production, "--move-aside").returncode == 0
+    await_backups(2, production.start().wait_ready())
+    eventually(Path(production.data_dir, "member/backup-line").exists, 30, "the record of the line")
+    for words in (["restore", "--dry-run"], ["list", "--check"]):
+        harness.run([US, "snapshot", *words, "--data-dir", production.data_dir], check=True)
+    production.initial_cluster += ",added=http://127.0.0.1:1"
+    assert restore(production, "--dry-run").returncode == 0
+
+
+def test_age_and_directory(production, tmp_path):
+    assert "the oldest backup" in restore(production, "--move-aside", "--at", "1h ago").stderr
+    assert f"backups: file://{tmp_path}/backups\n" in restore(production, tmp_path / "backups").stderr
 
 
 @pytest.mark.skipif(not HAVE35, reason=WHY35)

@@ -25,18 +25,22 @@ import Testing
         names.map { "\($0)=\(url($0))" }.joined(separator: ",")
     }
 
+    private func members(_ names: String) -> [Member] {
+        names.map {
+            Member(id: MemberID(1), peerURLs: [url($0)], isLearner: $0 == "9", name: "\($0)")
+        }
+    }
+
     /// Each digit is a member. Member 1 is restored, and member 9 is a learner.
     @Test(
         "The members come from the configuration or the backup, unless these contradict each other",
         arguments: [
             ("123", "1239", "123"), (nil, "1239", "123"), ("123", "456", "123"), ("123", "", "123"),
             (nil, "", "1"), (nil, "4", nil), ("1", "123", nil), ("124", "123", nil),
-            (nil, "456", nil),
+            (nil, "456", nil), ("123", "2", nil), ("1234", "234", nil),
         ] as [(String?, String, String?)])
     func members(configured: String?, saved: String, expected: String?) throws {
-        let saved = saved.map {
-            Member(id: MemberID(1), peerURLs: [url($0)], isLearner: $0 == "9", name: "\($0)")
-        }
+        let saved = members(saved)
         var cluster = ConfiguredCluster(
             name: "1", peerURLs: url("1"), configuredList: configured.map(list))
         #expect((try? cluster.resolve(saved: saved, token: "t"))?.list == expected.map(list))
@@ -44,6 +48,41 @@ import Testing
         cluster.name = nil
         let chosen = try cluster.resolve(saved: saved, token: "t")
         #expect(chosen.list == list("71") && chosen.local.name == "1")
+    }
+
+    @Test(
+        "Without settings, only the name or a backup of one member shows which member is restored",
+        arguments: [(nil, "123", nil), ("2", "123", "2"), ("4", "123", nil), (nil, "3", "3")]
+            as [(String?, String, String?)])
+    func withoutSettings(name: String?, saved: String, local: String?) throws {
+        let cluster = try? ConfiguredCluster(name: name).resolve(saved: members(saved), token: "t")
+        #expect(cluster?.local.name == local)
+        #expect(cluster?.list == local.map { _ in list(saved) })
+    }
+
+    @Test(
+        "No error offers a cluster of one, even if only the old data knows the other members",
+        arguments: [("1", "123", ""), (nil, "456", ""), ("1", "1", "123"), (nil, "1", "123")]
+            as [(String?, String, String)])
+    func offers(configured: String?, saved: String, old: String) throws {
+        let cluster = ConfiguredCluster(
+            name: "1", peerURLs: url("1"), configuredList: configured.map(list),
+            replaced: members(old))
+        let error = try #require(throws: ToolError.self) {
+            try cluster.resolve(saved: members(saved), token: "t")
+        }
+        let offers = error.message.split(separator: ": --initial-cluster ").dropFirst()
+        #expect(offers.map { String($0) } == (saved == "456" ? [] : [list("123")]))
+    }
+
+    @Test(
+        "A scheduled backup gets a higher revision than the data that it replaces",
+        arguments: [(56, 1), (1_000_000_006, 1), (1_000_000_056, 2), (2_000_000_006, 2)]
+            as [(Int64, UInt64)])
+    func revision(replaced: Int64, billions: UInt64) throws {
+        let revision = RestoredRevision(
+            given: nil, role: .firstOfSeveral, source: .scheduled, highest: 6, replaced: replaced)
+        #expect(try revision.bump { 6 } == billions * 1_000_000_000)
     }
 
     /// Restores a database with an environment file, which names a YAML file.

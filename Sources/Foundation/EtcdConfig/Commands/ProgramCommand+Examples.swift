@@ -88,8 +88,7 @@ extension ProgramCommand {
         etcd-swift snapshot restore s3://backups/etcd --revision 4711 --output before.db
 
         # Restore the state at 07:00 UTC, from the archive
-        etcd-swift snapshot restore s3://backups/etcd --at 2026-12-22T07:00Z \\
-          --data-dir /var/lib/etcd-swift
+        etcd-swift snapshot restore s3://backups/etcd --at 2026-12-22T07:00Z --move-aside
         """,
         "check": """
         # Check the data directory. Stop the member first.

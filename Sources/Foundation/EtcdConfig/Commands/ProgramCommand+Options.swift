@@ -55,14 +55,19 @@ extension ProgramCommand {
                 + "when discovery-srv is provided.", placeholder: "FILE"),
     ]
 
+    private static let configFile = ToolFlag.text(
+        "config-file",
+        "Configuration of the member; by default, the ETCD_* variables and the settings of its "
+            + "systemd service.", placeholder: "PATH")
+    private static let memberDirectory = ToolFlag.text(
+        "data-dir", "Data directory of the member; by default, that of its configuration.",
+        placeholder: "DIR")
+
     /// The options of all commands that use a backup store.
-    package static let storeOptions =
-        [
-            .text(
-                "config-file",
-                "Configuration of the member; by default, the ETCD_* variables and "
-                    + "\(MemberSettings.packagedFile).", placeholder: "PATH")
-        ] + S3Settings.flags
+    package static let storeOptions = [configFile] + S3Settings.flags
+    /// The options of the commands that work on the store of this machine's member.
+    package static let memberStoreOptions = [memberDirectory] + storeOptions
+    package static let checkOptions = [memberDirectory, walDirectory, configFile]
 
     /// The options of the commands that read encrypted backups.
     package static let keyOptions: [ToolFlag] = [
@@ -89,9 +94,9 @@ extension ProgramCommand {
     package static let restorePointOptions: [ToolFlag] = [
         .text(
             "at",
-            "With a URL, restore the state at this time, such as 2026-12-22T07:00Z. Without an "
-                + "archive, it must be the time of a backup.", initial: "latest",
-            placeholder: "TIME"),
+            "With a URL, restore the state at this time, such as 2026-12-22T07:00Z or \"10m "
+                + "ago\". Without an archive, it must be the time of a backup.",
+            initial: "latest", placeholder: "TIME"),
         .unsigned(
             "revision", "With a URL, restore the state right after this revision was written."),
         .unsigned(
@@ -134,8 +139,6 @@ extension ProgramCommand {
 
     static let walDirectory = ToolFlag.text(
         "wal-dir", "WAL directory, if it is not in the data directory.", placeholder: "DIR")
-
-    static let directoryOptions = [dataDirectory, walDirectory]
 
     static let restoreOptions: [ToolFlag] =
         memberRestoreOptions + restorePointOptions + [

@@ -55,7 +55,7 @@ package enum ProgramCommand {
                     short: "List the backups in a directory or an S3-compatible store.",
                     flags: [
                         .boolean("check", "Verify every backup, and replay the archive.")
-                    ] + keyOptions + storeOptions),
+                    ] + keyOptions + memberStoreOptions),
                 ToolCommand(
                     use: "remove [URL] --line ID [options]",
                     short: "Delete the backups of a backup line that is no longer in use. A backup "
@@ -67,35 +67,36 @@ package enum ProgramCommand {
                             placeholder: "ID"),
                         .text("keep", "Number of the newest backups to keep.", placeholder: "N"),
                         .boolean("yes", "Delete without asking."),
-                    ] + storeOptions),
+                    ] + memberStoreOptions),
                 ToolCommand(
                     use: "dismiss [URL] [options]",
                     short: "End the report that a cluster lacks the data of earlier backups. No "
                         + "backup is deleted.",
-                    flags: storeOptions),
+                    flags: memberStoreOptions),
                 ToolCommand(
                     use: "restore [FILE|URL] [options]",
                     short: "Create a data directory from a backup. The restored cluster lacks all "
-                        + "writes made after the backup. For scheduled backups, the "
+                        + "writes made after the backup. With a URL or --move-aside, the "
                         + "configuration of this machine's member provides the defaults.",
                     flags: restoreOptions + storeOptions),
             ]),
         ToolCommand(
-            use: "check --data-dir DIR",
+            use: "check [options]",
             short:
                 "Check the WAL, snapshots and database of a stopped member for corruption. Nothing "
                 + "is changed.",
-            flags: directoryOptions),
+            flags: checkOptions),
         ToolCommand(
             use: "recover --data-dir DIR",
             short:
                 "Recover a cluster that has lost its quorum, by making one stopped member its only "
                 + "member. Writes that this member has not received are lost.",
-            flags: directoryOptions + [
+            flags: [
+                dataDirectory, walDirectory,
                 .text(
                     "initial-advertise-peer-urls",
                     "New peer URLs of the member; its current ones by default.", placeholder: "URLS"
-                )
+                ),
             ] + recoverOptions),
         ToolCommand(
             use: "defrag --data-dir DIR",

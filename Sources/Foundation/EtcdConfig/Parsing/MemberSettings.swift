@@ -1,45 +1,56 @@
 //  Reads the configuration of this machine's member for a tool.
 
-/// The configuration of a member, as far as the commands for backups need it. Errors in other
-/// settings are ignored, so that they cannot hold up a disaster recovery.
+import RuntimeCore
+
+/// The configuration of a member, as far as the offline tools need it. Errors in other settings are
+/// ignored, so that they cannot hold up a disaster recovery.
 package struct MemberSettings: Sendable {
     /// The environment file of the packaged systemd unit.
     package static let packagedFile = "/etc/etcd-swift/etcd-swift.conf"
     private static let needed = ["config-file", "name", "data-dir", "initial-advertise-peer-urls"]
 
-    /// The file that was read; `nil` if only the environment configures the member.
+    /// The file that was read; `nil` if a service or only the environment configures the member.
     package let file: String?
+    package let service: ServiceUnit?
     /// The environment, completed by the variables in `file`, such as `AWS_ACCESS_KEY_ID`.
     package let environment: [String: String]
     package let config: ServerConfig
-    /// `nil` if the configuration does not say, for example because a unit of systemd sets it.
+    /// `nil` if the configuration does not say, for example because the member gets it as a flag.
     package let dataDirectory: String?
+    /// Empty for the default.
+    package let walDirectory: String
     private let settings: Settings
 
     /// - Parameter file: a file for `--config-file`, or an environment file of systemd, which may
     ///   name another file in `ETCD_CONFIG_FILE`.
     package init(
-        file: String?, environment: [String: String], readFile: (String) throws -> [UInt8],
-        host: ConfigHost
+        file: String?, service: ServiceUnit?, environment: [String: String],
+        readFile: (String) throws -> [UInt8], host: ConfigHost
     ) throws {
         var variables = environment.filter { !$0.value.isEmpty && $0.key != "ETCD_CONFIG_FILE" }
         let content = try file.map(readFile) ?? []
         let text = String(decoding: content, as: UTF8.self)
-        if KeyValueFile.recognizes(text) == true {
-            let entries = KeyValueFile(text).entries.filter { !$0.value.isEmpty }
-            // The shell's AWS variables may be for another account. A setting in the environment
-            // overrides the file, as it does for a member.
-            if entries.contains(where: { $0.key == "AWS_ACCESS_KEY_ID" }) {
-                variables["AWS_SESSION_TOKEN"] = nil
-            }
-            if entries.contains(where: { $0.key == "AWS_ENDPOINT_URL" }) {
-                variables["AWS_ENDPOINT_URL_S3"] = nil
-            }
-            for entry in entries where entry.key.hasPrefix("AWS_") || variables[entry.key] == nil {
-                variables[entry.key] = entry.value
+        let contents = try service?.files.compactMap { path -> String? in
+            do {
+                return String(decoding: try readFile(path), as: UTF8.self)
+            } catch let error as FileError where error.kind == .notFound {
+                return nil
             }
         }
-        variables["ETCD_CONFIG_FILE"] = variables["ETCD_CONFIG_FILE"] ?? file
+        var own = try service?.variables(contents: contents ?? []) ?? [:]
+        if KeyValueFile.recognizes(text) == true {
+            for entry in KeyValueFile(text).entries { own[entry.key] = entry.value }
+        }
+        own = own.filter { !$0.value.isEmpty }
+        // The shell's AWS variables may be for another account. A setting in the environment
+        // overrides the file, as it does for a member.
+        if own["AWS_ACCESS_KEY_ID"] != nil { variables["AWS_SESSION_TOKEN"] = nil }
+        if own["AWS_ENDPOINT_URL"] != nil { variables["AWS_ENDPOINT_URL_S3"] = nil }
+        for (key, value) in own where key.hasPrefix("AWS_") || variables[key] == nil {
+            variables[key] = value
+        }
+        func resolve(_ path: String) -> String { service?.resolve(path) ?? path }
+        variables["ETCD_CONFIG_FILE"] = variables["ETCD_CONFIG_FILE"].map(resolve) ?? file
         var sources = SettingSources(arguments: MemberArguments([]), environment: variables)
         sources.read { $0 == file ? content : try readFile($0) }
         let validation = ConfigValidation(sources, host: host)
@@ -51,10 +62,12 @@ package struct MemberSettings: Sendable {
             throw ValueError(settings.hidingSecrets(in: problem.message))
         }
         self.file = file
+        self.service = service
         self.environment = variables
         config = validation.config
-        let isKnown = settings.hasText("data-dir") || host.container != nil
-        dataDirectory = isKnown ? config.dataDirectory : nil
+        let isKnown = settings.hasText("data-dir") || host.container != nil || service != nil
+        dataDirectory = isKnown ? resolve(config.dataDirectory) : nil
+        walDirectory = resolve(config.walDirectory)
     }
 
     /// Returns the value of a setting; `nil` if it is not set.

@@ -48,11 +48,7 @@ package enum BackupKeys {
         _ query: BackupReader.Query, _ invocation: ToolInvocation
     ) async throws -> (store: any BackupStore, file: StoredFile) {
         let source = query.source
-        if (try? PosixFileSystem().info(source))?.isDirectory == true {
-            throw ToolError(
-                "\(source) is a directory; give the path of a backup file, or the directory's URL "
-                    + "as file:///PATH")
-        }
+        try BackupSource.rejectDirectory(source)
         if query.time != nil {
             throw ToolError(
                 "a time can only select a backup from a URL such as file:///PATH; for a file, "

@@ -31,6 +31,18 @@ struct BackupSource {
         url.hasSuffix(".db") || url.hasSuffix(BackupName.encryptedSuffix)
     }
 
+    /// Throws if `path` is a directory, and names what its user may have meant.
+    static func rejectDirectory(_ path: String) throws(ToolError) {
+        let files = PosixFileSystem()
+        guard (try? files.info(path))?.isDirectory == true else { return }
+        let isData = files.resolved("\(path)/member") != nil
+        throw ToolError(
+            "\(path) is a directory; give the path of a backup file, or "
+                + (isData
+                    ? "see restore.md#from-a-members-database"
+                    : "the URL of its scheduled backups: file://\(files.resolved(path) ?? path)"))
+    }
+
     /// Returns the file at `path` as a file of a store.
     static func local(_ path: String) throws -> (store: any BackupStore, file: StoredFile) {
         try DatabaseFile.checkPresent(path)
@@ -48,8 +60,8 @@ struct BackupSource {
 
     /// Finds the file that the URL names, or the state that the flags select.
     ///
-    /// - Parameter isShared: whether several members restore this backup. The latest backup is then
-    ///   refused, because a newer one may appear before the last member has read it.
+    /// - Parameter isShared: whether several members restore this backup. The latest backup and an
+    ///   age are then refused, because they may select another state for the last member.
     init(_ url: String, _ access: StoreAccess, _ download: BackupDownload, isShared: Bool)
         async throws(ToolError)
     {
@@ -75,7 +87,7 @@ struct BackupSource {
             let line = try Self.line(of: files, in: store.url, access)
             let archive = try await LineArchive(line, in: store, download)
             let point = try await Self.point(invocation, in: archive)
-            if isShared, point.isLatest {
+            if isShared, point.isLatest || invocation.text("at").hasSuffix(" ago") {
                 try archive.checkEncryption(
                     of: point.backups[0].file, at: point.backups[0].name.index)
                 var choice = "this file: \(store.url)/\(point.backups[0].name)"
@@ -103,7 +115,7 @@ struct BackupSource {
         guard id.isEmpty, let own = access.record, invocation.arguments.isEmpty || own.url == url
         else {
             if id.isEmpty, isDrill, invocation.arguments.isEmpty,
-                let root = access.member?.dataDirectory,
+                let root = try? access.local.directory().root,
                 PosixFileSystem().resolved(root) != nil, (try? PosixFileSystem().list(root)) == nil
             {
                 throw ToolError(
@@ -129,19 +141,17 @@ struct BackupSource {
         if invocation.isGiven("revision") {
             return try archive.point(revision: Int64(clamping: invocation.unsigned("revision")))
         }
-        let time = invocation.text("at")
-        return try await time == latest ? archive.latest() : archive.point(at: parse(time))
-    }
-
-    /// Parses the value of `--at`, in which the seconds may be omitted.
-    private static func parse(_ time: String) throws(ToolError) -> WallTime {
-        let full = time.prefix(16) + ":00" + time.dropFirst(16)
-        guard let date = CivilDate(rfc3339: time.utf8) ?? CivilDate(rfc3339: full.utf8) else {
+        if invocation.text("at") == latest { return try archive.latest() }
+        switch try? PastPoint("at", of: invocation) {
+        case .time(let time): return try await archive.point(at: time)
+        case .age(let age):
+            let time = WallTime(unixNanoseconds: SystemClock().now().wall.unixNanoseconds - age)
+            return try await archive.point(at: time)
+        case .revision, nil:
             throw ToolError(
-                "--at \(time) is neither \(latest) nor a time such as 2026-12-22T07:00Z",
-                exitCode: ToolExit.badArguments)
+                "--at \(invocation.text("at")) is neither \(latest) nor \(PastPoint.timeForms); "
+                    + "for a revision, use --revision", exitCode: ToolExit.badArguments)
         }
-        return date.wallTime
     }
 
     /// Returns the backup line with this ID, or the only backup line if `id` is empty.

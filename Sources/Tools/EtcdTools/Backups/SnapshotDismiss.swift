@@ -7,7 +7,7 @@ import EtcdConfig
 enum SnapshotDismiss {
     static let command = ToolCommand(
         use: "dismiss [url]", short: "Confirms that a cluster lacks the data of earlier backups",
-        flags: StoreAccess.flags, argumentsMax: 1,
+        flags: ProgramCommand.memberStoreOptions, argumentsMax: 1,
         body: { try await dismiss($0) })
 
     private static func dismiss(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {

@@ -35,7 +35,7 @@ struct SnapshotList {
     static let command = ToolCommand(
         use: "list [url]", short: "Lists the backups in a directory or an S3-compatible store",
         flags: [.boolean("check", "Verify every backup, and replay the archive")]
-            + ProgramCommand.keyOptions + StoreAccess.flags,
+            + ProgramCommand.keyOptions + ProgramCommand.memberStoreOptions,
         argumentsMax: 1, body: { try await list($0) })
 
     private(set) var backupRows: [[String]] = []

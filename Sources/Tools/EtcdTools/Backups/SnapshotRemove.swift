@@ -14,7 +14,7 @@ enum SnapshotRemove {
             .text("line", "ID of the backup line, as snapshot list shows it", isRequired: true),
             .unsigned("keep", "Number of the newest backups of the line to keep"),
             .boolean("yes", "Delete without asking"),
-        ] + StoreAccess.flags,
+        ] + ProgramCommand.memberStoreOptions,
         argumentsMax: 1, body: { try await remove($0) })
 
     private static func remove(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {

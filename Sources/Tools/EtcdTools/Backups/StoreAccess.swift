@@ -5,8 +5,6 @@ import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
-import EtcdProcessSupport
-import Glibc
 import RuntimeCore
 import RuntimePosix
 
@@ -15,50 +13,33 @@ struct StoreAccess {
     static let flags = ProgramCommand.storeOptions
 
     let invocation: ToolInvocation
-    /// The configuration of `--config-file`. Without that flag, that of this machine's member if it
-    /// has a backup URL.
-    private(set) var member: MemberSettings?
-    /// Why this machine's configuration cannot be read. It stops only commands that need it.
-    private(set) var problem: ToolError?
+    let local: InstalledMember
 
     init(_ invocation: ToolInvocation) throws(ToolError) {
         self.invocation = invocation
-        let given = invocation.values("config-file").last
-        if given == nil, invocation.isEtcdTool { return }
-        let environment = ProcessEnvironment.variables.filter { !$0.value.isEmpty }
-        let isHost = Platform.current == .host
-        let packaged =
-            isHost && access(MemberSettings.packagedFile, R_OK) == 0
-            ? MemberSettings.packagedFile : nil
-        do {
-            let found = try MemberSettings(
-                file: given ?? environment["ETCD_CONFIG_FILE"] ?? packaged,
-                environment: environment,
-                readFile: PosixFileSystem().readToEnd,
-                host: ConfigHost(
-                    defaultAddress: HostAddresses.ofDefaultRoute, isInitialized: { _, _ in true },
-                    container: isHost ? nil : MountedFiles()))
-            if given != nil || found["backup-url"] != nil { member = found }
-        } catch {
-            problem = ToolError("cannot use the member's configuration: \(error)")
-            if given != nil, let problem { throw problem }
-        }
+        local = try InstalledMember(invocation)
     }
 
-    /// The backup line of this machine's member; `nil` if its data directory does not say.
+    /// The backup line of the member; `nil` if its data directory does not say.
     var record: BackupRecord? {
-        member?.dataDirectory.flatMap {
-            BackupRecord(in: DataDirectory(root: $0, walDirectory: ""), PosixFileSystem())
-        }
+        (try? local.directory()).flatMap { BackupRecord(in: $0, PosixFileSystem()) }
     }
 
-    /// Returns the argument of the command, or else the member's backup URL.
+    /// The URL of the member's own store.
+    var ownURL: String? { local.settings?["backup-url"] ?? record?.url }
+
+    /// Returns the argument of the command, or else the backup URL of the member or the machine.
     func source() throws(ToolError) -> String {
-        if let source = invocation.arguments.first ?? member?["backup-url"] { return source }
-        throw problem
+        if let source = invocation.arguments.first ?? ownURL ?? local.found?["backup-url"] {
+            return source
+        }
+        let argument =
+            invocation.words.last == "restore" ? "a backup file with --move-aside, a URL" : "a URL"
+        throw local.problem
             ?? ToolError(
-                "found no readable configuration with ETCD_BACKUP_URL; give a URL "
-                    + "or --config-file", exitCode: ToolExit.badArguments)
+                "found no readable configuration with ETCD_BACKUP_URL; give \(argument), "
+                    + "or the member's --config-file or --data-dir", exitCode: ToolExit.badArguments
+            )
     }
 
     /// Returns the store at `url`, or by default at `source()`. Without `--config-file`, the
@@ -71,10 +52,11 @@ struct StoreAccess {
         }
         do {
             let url = try url ?? source()
-            if url.hasPrefix("s3:"), let problem { throw problem }
+            if url.hasPrefix("s3:"), let problem = local.problem { throw problem }
             let applies =
-                invocation.isGiven("config-file") || bucket(url) == bucket(member?["backup-url"])
-            let member = applies ? member : nil
+                invocation.isGiven("config-file")
+                || bucket(url) == bucket(local.found?["backup-url"])
+            let member = applies ? local.found : nil
             var limits = StoreLimits()
             limits.stallSeconds = stallSeconds ?? limits.stallSeconds
             limits.reportStall = {

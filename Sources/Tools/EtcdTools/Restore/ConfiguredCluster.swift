@@ -9,14 +9,15 @@ import Raft
 
 /// What the flags of `snapshot restore` and the member's configuration say about the new cluster.
 struct ConfiguredCluster {
-    /// `nil` if it is not configured, for example because a unit of systemd sets it.
+    /// The name of the local member, and its peer URLs, comma separated; `nil` if nothing says.
     var name: String?
-    /// The advertised peer URLs of the local member, comma separated.
-    var peerURLs: String
+    var peerURLs: String?
     /// The value of `--initial-cluster` on the command line, and in the configuration.
     var givenList: String?
     var configuredList: String?
     var givenToken: String?
+    /// The members in the data that the restore replaces.
+    var replaced: [Member] = []
 
     /// Returns the cluster to restore from `backup`, with its revision raised by `bump`.
     ///
@@ -30,39 +31,80 @@ struct ConfiguredCluster {
         return try resolve(saved: saved, token: givenToken ?? token)
     }
 
-    /// Returns the cluster to restore.
+    /// Returns the cluster to restore. Throws if its members, or the local one, are not certain.
+    ///
+    /// - Parameter saved: the members in the backup.
+    func resolve(saved: [Member], token: String) throws -> InitialCluster {
+        let own = Set(try peerURLs.map(ConfigURL.list)?.map(\.text) ?? [])
+        let list = try givenList ?? agreedList(saved: saved, own: own)
+        let entries = try ServerConfig.ClusterEntry.list(list)
+        let isOnly = name == nil && own.isEmpty && Set(entries.map(\.name)).count == 1
+        let local =
+            entries.first { $0.name == name }
+            ?? entries.first { isOnly || own.contains($0.url.text) }
+        guard let local = local?.name else { throw unknownMember(of: list) }
+        let urls = entries.filter { $0.name == local }.map(\.url.text).joined(separator: ",")
+        return try InitialCluster(
+            name: local, cluster: list, token: token, peerURLs: peerURLs ?? urls)
+    }
+
+    /// Returns the members on which the configuration, the backup and the old data agree.
     ///
     /// A configured list is often outdated, because a member with data ignores it. For example, the
     /// first member of a cluster that has grown lists only itself. If each machine followed its own
     /// list, the restore would create several clusters, so a contradiction is an error.
-    ///
-    /// - Parameter saved: the members in the backup.
-    func resolve(saved: [Member], token: String) throws -> InitialCluster {
-        let own = try ConfigURL.list(peerURLs).map(\.text)
-        let voters = saved.filter { !$0.isLearner && !$0.name.isEmpty }
-        let savedList = voters.flatMap { voter in voter.peerURLs.map { "\(voter.name)=\($0)" } }
-            .sorted().joined(separator: ",")
-        func includesLocal(_ members: [Member]) -> Bool {
-            members.contains { $0.peerURLs.contains(where: own.contains) }
+    private func agreedList(saved: [Member], own: Set<String>) throws -> String {
+        func voters(_ members: [Member]) -> String {
+            members.filter { !$0.isLearner && !$0.name.isEmpty }
+                .flatMap { voter in voter.peerURLs.map { "\(voter.name)=\($0)" } }
+                .sorted().joined(separator: ",")
         }
-        let ownList = own.map { "\(name ?? "default")=\($0)" }.joined(separator: ",")
-        let list = givenList ?? configuredList ?? (includesLocal(voters) ? savedList : ownList)
-        let entries = try ServerConfig.ClusterEntry.list(list)
-        let wasAlone = voters.allSatisfy { $0.name == name ?? "default" }
+        func includesLocal(_ list: String) -> Bool {
+            own.isEmpty || !own.isDisjoint(with: Self.urls(in: list))
+        }
+        func names(_ list: String) -> Set<String> {
+            Set((try? ServerConfig.ClusterEntry.list(list))?.map(\.name) ?? [])
+        }
+        var lists = configuredList.map { [(origin: "configured", text: $0)] } ?? []
+        let (savedList, name) = (voters(saved), name ?? "default")
         // On new machines, the configuration is meant to differ from the backup.
-        let isNewMachine = !includesLocal(saved) && (configuredList != nil || wasAlone)
-        if givenList == nil, !isNewMachine,
-            Set(entries.map(\.url.text)) != Set(voters.flatMap(\.peerURLs))
-        {
-            throw ToolError(
-                "the configuration and the backup have different members; add the flag with the "
-                    + "members that you will restore:"
-                    + "\n  in the backup: --initial-cluster \(savedList)"
-                    + "\n  \(configuredList == nil ? "this member alone" : "configured"): "
-                    + "--initial-cluster \(list)")
+        let known = own.union(Self.urls(in: configuredList))
+        let isForeign = !known.isEmpty && known.isDisjoint(with: saved.flatMap(\.peerURLs))
+        if !savedList.isEmpty, !isForeign || lists.isEmpty && names(savedList) != [name] {
+            lists.append(("in the backup", savedList))
+        } else if lists.isEmpty {
+            let urls = own.isEmpty ? [InitialCluster.standardURL] : own.sorted()
+            lists = [("configured", urls.map { "\(name)=\($0)" }.joined(separator: ","))]
         }
-        return try InitialCluster(
-            name: name ?? entries.first { own.contains($0.url.text) }?.name ?? "default",
-            cluster: list, token: token, peerURLs: peerURLs)
+        // Members that have joined since the backup could otherwise go on as a second cluster.
+        let old = voters(replaced)
+        if includesLocal(old), lists.allSatisfy({ names($0.text).count < names(old).count }) {
+            lists.append(("in the old data", old))
+        }
+        let usable = lists.filter { $0.text == configuredList || includesLocal($0.text) }
+        guard let first = usable.first?.text else { throw unknownMember(of: savedList) }
+        if lists.allSatisfy({ Self.urls(in: $0.text) == Self.urls(in: first) }) { return first }
+        // If a cluster of one were offered, an operator could choose it on every machine.
+        let offers = usable.filter { names($0.text).count > 1 }
+        throw ToolError(
+            "the configuration and the backup have different members; add --initial-cluster with "
+                + "all members that you will restore"
+                + offers.map { "\n  \($0.origin): --initial-cluster \($0.text)" }.joined())
+    }
+
+    /// Returns the peer URLs in a value of `--initial-cluster`; none if that is invalid.
+    static func urls(in list: String?) -> Set<String> {
+        Set((try? list.map(ServerConfig.ClusterEntry.list))?.map(\.url.text) ?? [])
+    }
+
+    private func unknownMember(of list: String) -> ToolError {
+        let url = peerURLs ?? InitialCluster.standardURL
+        return ToolError(
+            "cannot tell which of these members this machine is: \(list)\n"
+                + (url == InitialCluster.standardURL
+                    ? "Add --name with its name in that list, or the member's --config-file. "
+                    : "Its peer URL is \(url). Restore those members, and let this one join them. ")
+                + "To restore other members instead, list all of them as NAME=URL in "
+                + "--initial-cluster.")
     }
 }

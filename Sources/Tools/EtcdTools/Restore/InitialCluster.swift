@@ -8,6 +8,8 @@ import RuntimePosix
 /// The members of a new cluster, including the local member. The errors are those that etcd reports
 /// before a bootstrap.
 struct InitialCluster {
+    static let standardURL = "http://localhost:2380"
+
     let members: [Member]
     let local: Member
     /// The values of `--initial-cluster` and `--initial-cluster-token`.

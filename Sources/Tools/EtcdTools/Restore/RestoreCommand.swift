@@ -8,6 +8,7 @@ import EtcdConfig
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import RuntimePosix
@@ -15,18 +16,6 @@ import RuntimePosix
 /// One call of `snapshot restore`. It restores either the member that its flags describe, as etcd's
 /// tool does, or the member of this machine, with that member's configuration.
 struct RestoreCommand {
-    /// Where the description of the restored member comes from.
-    private enum Mode {
-        /// `--output`: the command writes a snapshot file, and restores no member.
-        case snapshotFile(path: String)
-        /// The flags alone describe the member, as for etcd's tool.
-        case flags
-        /// It is this machine's member, whose configuration the flags override.
-        case member(MemberSettings)
-    }
-
-    private static let place = "http://localhost:2380"
-
     static let command = ToolCommand(
         use: "restore <filename> --data-dir {output dir} [options]",
         short: "Restores an etcd member snapshot to an etcd directory",
@@ -35,7 +24,7 @@ struct RestoreCommand {
             .text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
             .text(
                 "initial-cluster", "Initial cluster configuration for restore bootstrap",
-                initial: "default=\(place)"),
+                initial: "default=\(InitialCluster.standardURL)"),
             .text(
                 "initial-cluster-token",
                 "Initial cluster token for the etcd cluster during restore bootstrap",
@@ -43,7 +32,7 @@ struct RestoreCommand {
             .text(
                 "initial-advertise-peer-urls",
                 "List of this member's peer URLs to advertise to the rest of the cluster",
-                initial: place),
+                initial: InitialCluster.standardURL),
             .text("name", "Human-readable name for this member", initial: "default"),
             .boolean(
                 "skip-hash-check",
@@ -70,7 +59,6 @@ struct RestoreCommand {
 
     private let invocation: ToolInvocation
     private let access: StoreAccess
-    private var mode = Mode.flags
 
     private init(_ invocation: ToolInvocation) throws(ToolError) {
         guard
@@ -82,42 +70,26 @@ struct RestoreCommand {
         }
         self.invocation = invocation
         access = try StoreAccess(invocation)
-        mode = chooseMode()
     }
 
-    private func chooseMode() -> Mode {
-        if invocation.isGiven("output") { return .snapshotFile(path: invocation.text("output")) }
-        guard let member = access.member else { return .flags }
-        // The machine of a drill may have the settings of the store, but no member.
-        let identity = ["name", "data-dir", "initial-advertise-peer-urls"].compactMap { member[$0] }
-        if invocation.isOn("dry-run"), identity.isEmpty { return .flags }
+    /// Whether the flags alone describe the members. Those of a command line that etcd's tool
+    /// accepts do so with their defaults, so that it keeps its meaning. Our form must name the
+    /// members, because the defaults would make a cluster of one on each machine.
+    private var isDescribedByFlags: Bool {
         guard let source = invocation.arguments.first, !invocation.isGiven("config-file") else {
-            return .member(member)
-        }
-        // A command line that etcd's tool accepts must keep its meaning.
-        let isOurs =
-            BackupSource.isURL(source) || Self.ownFlags.contains { invocation.isGiven($0.name) }
-        return isOurs && !invocation.isGiven("name") && !isElsewhere ? .member(member) : .flags
-    }
-
-    private var member: MemberSettings? {
-        if case .member(let member) = mode { member } else { nil }
-    }
-
-    /// Whether `--data-dir` names another directory than the configuration does.
-    private var isElsewhere: Bool {
-        func components(_ path: String) -> [Substring] {
-            (PosixFileSystem().resolved(path) ?? path).split(separator: "/")
-        }
-        guard let given = given("data-dir"), let own = access.member?.dataDirectory else {
             return false
         }
-        return components(given) != components(own)
+        let isOurs =
+            BackupSource.isURL(source) || Self.ownFlags.contains { invocation.isGiven($0.name) }
+        guard isOurs, let name = given("name"), let list = given("initial-cluster") else {
+            return !isOurs
+        }
+        return invocation.isGiven("initial-advertise-peer-urls")
+            || !invocation.isOn("move-aside")
+                && list.contains("\(name)=\(InitialCluster.standardURL)")
     }
 
-    private func given(_ flag: String) -> String? {
-        invocation.values(flag).last.flatMap { $0.isEmpty ? nil : $0 }
-    }
+    private func given(_ flag: String) -> String? { invocation.given(flag) }
 
     /// Throws if the flags that select the state, or `--output`, contradict other arguments.
     private func checkChoice(of source: String) throws(ToolError) {
@@ -157,13 +129,13 @@ struct RestoreCommand {
                     : "--mark-compacted is not allowed without --bump-revision > 0",
                 exitCode: ToolExit.badArguments)
         }
-        if isURL, given("data-dir") ?? given("output") == nil, let problem = access.problem {
-            throw problem
-        }
-        let target = try target()
+        try BackupSource.rejectDirectory(source)
+        let replaces =
+            given("output") == nil && (!isDescribedByFlags || invocation.isOn("move-aside"))
+        let old = replaces ? readOldData() : (revision: 0, members: [])
         var download = try BackupDownload(access, activity: "restoring")
         download.skipsChecksums = invocation.isOn("skip-checksums")
-        let members = try members()
+        let members = try members(replacing: old.members)
         let backup =
             isURL
             ? try await ProgressLine.duringRequest("listing \(source)") {
@@ -171,59 +143,80 @@ struct RestoreCommand {
                 try await BackupSource(
                     source, access, download, isShared: members.needsExplicitChoices)
             } : nil
-        let restore = SnapshotRestore(
+        var restore = SnapshotRestore(
             source: backup.map { "\($0.store.url)/\($0.file.name)" } ?? source, backup: backup,
             members: members, skipsDigest: invocation.isOn("skip-hash-check"),
             givenBump: isGiven ? bump : nil, download: download)
-        switch mode {
-        case .snapshotFile(let path):
-            let lines =
-                describe(restore, try await restore.export(to: path)) + ["saved:    \(path)"]
-            ToolOutput.write(lines.map { $0 + "\n" }.joined())
-        case _ where invocation.isOn("dry-run"):
-            report(restore, try await restore.rehearse(), target)
-        case .flags where !invocation.isOn("move-aside"):
+        restore.replaced.revision = old.revision
+        // A staging cluster that is restored from production has its own revisions in its store.
+        if replaces, isURL, let url = access.ownURL,
+            let store = try? access.store(at: url, stallSeconds: StoreLimits.memberStallSeconds),
+            store.url != backup?.store.url
+        {
+            restore.replaced.backups = await (try? store.backups())?.map(\.name) ?? []
+        }
+        if let path = given("output") {
+            write(describe(restore, try await restore.export(to: path)) + ["saved:    \(path)"])
+        } else if invocation.isOn("dry-run") {
+            let plan = try await restore.rehearse()
+            if case .failure(let error) = plan.cluster, invocation.isGiven("initial-cluster") {
+                throw ToolError(any: error)
+            }
+            write(
+                describe(restore, plan) + describeMembers(plan, try? target())
+                    + ["The backup can be restored. Nothing was changed."])
+        } else if replaces {
+            try await replaceMember(by: restore, in: target(), of: old.members)
+        } else {
+            let target = try target()
             let plan = try await restore.run(into: target)
-            if plan.origin?.last != nil { report(restore, plan, target) }
-        case .flags, .member:
-            try await replaceMember(by: restore, in: target)
+            if plan.origin?.last != nil {
+                write(describe(restore, plan) + describeMembers(plan, target))
+            }
         }
         return 0
     }
 
+    /// Reads the database that the restore replaces. It may be missing, corrupted or in use.
+    private func readOldData() -> (revision: Int64, members: [Member]) {
+        guard let old = try? DatabaseFile.open(access.local.directory().database) else {
+            return (0, [])
+        }
+        defer { old.close() }
+        let members = DatabaseRecords.membership(in: old, otherwise: Cluster()).members
+        return ((try? RevisionBump.latest(in: old)) ?? 0, members)
+    }
+
     /// Restores a member in its place, unless its cluster still serves. The peers are asked before
     /// the download, and again after it, because the backup may name further ones.
-    private func replaceMember(by restore: SnapshotRestore, in target: RestoreTarget)
-        async throws(ToolError)
-    {
-        let (own, lists): ([String], [String?]) =
-            switch restore.members {
-            case .given(let cluster): (cluster.local.peerURLs, [cluster.list])
-            case .configured(let cluster):
-                (
-                    ((try? ConfigURL.list(cluster.peerURLs)) ?? []).map(\.text),
-                    [cluster.givenList, cluster.configuredList]
-                )
-            }
-        let tls = access.member?.config.peerTLS
-        let listed = lists.flatMap {
-            (try? $0.map(ServerConfig.ClusterEntry.list)) ?? []
-        }.map(\.url.text)
-        func ask(_ urls: [String], restored: String?) async throws(ToolError) -> RunningPeers {
+    private func replaceMember(
+        by restore: SnapshotRestore, in target: RestoreTarget, of oldMembers: [Member]
+    ) async throws(ToolError) {
+        let settings = access.local.settings
+        let configured = isDescribedByFlags ? nil : settings?["initial-cluster"]
+        let listed = [given("initial-cluster"), configured].flatMap(ConfiguredCluster.urls)
+        func ask(_ urls: [String], own: [String], restored: String?) async throws(ToolError)
+            -> RunningPeers
+        {
+            let tls = access.local.found?.config.peerTLS
             let running = await RunningPeers(at: urls, own: own, restored: restored, tls: tls)
             if !invocation.isOn("discard-newer") { try running.requireNoQuorum() }
             return running
         }
-        _ = try await ask(listed, restored: nil)
+        if let own = try? peerURLs.map(ConfigURL.list) {
+            _ = try await ask(listed, own: own.map(\.text), restored: nil)
+        }
         var revisions = [
-            ("the backup store has", restore.backup?.choice?.archive.periods.last?.revision)
+            ("the backup store has", restore.backup?.choice?.archive.periods.last?.revision),
+            ("the old data has", restore.replaced.revision),
         ]
         let plan = try await restore.run(into: target) { plan in
+            let cluster = try plan.cluster.get()
+            let own = cluster.local.peerURLs
             // The members of a backup from other machines, such as production's, are not replaced.
-            let former = plan.formerMembers.flatMap(\.peerURLs)
-            let running = try await ask(
-                listed + (former.contains(where: own.contains) ? former : []),
-                restored: plan.cluster.id)
+            let former = [plan.formerMembers, oldMembers].map { $0.flatMap(\.peerURLs) }
+                .filter { $0.contains(where: own.contains) }
+            let running = try await ask(listed + former.joined(), own: own, restored: cluster.id)
             for doubt in running.doubts {
                 ToolOutput.note(
                     "cannot tell whether a member still serves", ["error": doubt.error],
@@ -234,9 +227,6 @@ struct RestoreCommand {
                     "a member still runs; restoring it discards its newer writes",
                     ["url": peer.url, "see": "restore.md#choose-the-recovery"], level: "warn")
             }
-            let old = try? DatabaseFile.open(target.directory.database)
-            defer { old?.close() }
-            revisions.append(("the old data has", try? old.map(RevisionBump.latest)))
             revisions.append(("a running member has", running.revision))
         }
         let discarded = revisions.compactMap { holder, last -> String? in
@@ -245,55 +235,52 @@ struct RestoreCommand {
             }
             return "discards: the revisions \(restored + 1) to at least \(last), which \(holder)"
         }
-        report(restore, plan, target, discarded: discarded)
+        write(
+            describe(restore, plan) + discarded + describeMembers(plan, target)
+                + adviceForOthers(plan.origin?.arguments ?? [restore.source], plan))
     }
 
     private func target() throws(ToolError) -> RestoreTarget {
         let movesAside = invocation.isOn("move-aside")
-        let standard = member == nil && !movesAside ? "\(invocation.text("name")).etcd" : nil
-        guard let root = given("data-dir") ?? member?.dataDirectory ?? standard else {
-            throw ToolError(
-                member == nil
-                    ? "--move-aside needs --config-file or --data-dir"
-                    : "the member's configuration does not name its data directory; add --data-dir",
-                exitCode: ToolExit.badArguments)
+        if isDescribedByFlags, !movesAside {
+            let root = given("data-dir") ?? "\(invocation.text("name")).etcd"
+            return RestoreTarget(DataDirectory(root: root, walDirectory: given("wal-dir") ?? ""))
         }
-        let wal = given("wal-dir") ?? (isElsewhere ? nil : member?.config.walDirectory) ?? ""
-        for (flag, path) in [("data-dir", root), ("wal-dir", wal)]
-        where member != nil && given(flag) == nil {
-            // The member may have another working directory than this command.
-            if path.isEmpty || path.hasPrefix("/") || PosixFileSystem().resolved(path) != nil {
-                continue
-            }
-            throw ToolError(
-                "the configured \(flag) \(path) is relative, and not found here; add --\(flag)"
-            )
-        }
-        let directory = DataDirectory(root: root, walDirectory: wal)
-        let policy: RestoreTarget.Policy = member == nil ? .needsEmptyDirectory : .needsNoMember
+        let directory = try access.local.directory()
         return RestoreTarget(
-            directory, policy: movesAside ? .movesAside : policy,
-            owner: member.flatMap { Ownership.ofMember(in: directory, configuredBy: $0.file) })
+            directory, policy: movesAside ? .movesAside : .needsNoMember,
+            owner: Ownership.ofMember(in: directory, access.local.settings))
     }
 
-    private func members() throws(ToolError) -> SnapshotRestore.Members {
-        let token = invocation.text("initial-cluster-token")
-        guard let member else {
+    /// The peer URLs of the restored member; `nil` if its name must show them.
+    private var peerURLs: String? {
+        let (flag, settings) = ("initial-advertise-peer-urls", access.local.settings)
+        if let urls = given(flag) ?? settings?[flag] { return urls }
+        // A machine may have no member, or only the settings of the store.
+        guard let settings, given("name") == nil, settings["name"] ?? settings["data-dir"] != nil
+        else { return nil }
+        return settings.config.initialAdvertisePeerURLs.map(\.text).joined(separator: ",")
+    }
+
+    private func members(replacing old: [Member]) throws(ToolError) -> SnapshotRestore.Members {
+        if isDescribedByFlags {
             return .given(
                 try InitialCluster(
                     name: invocation.text("name"), cluster: invocation.text("initial-cluster"),
-                    token: token, peerURLs: invocation.text("initial-advertise-peer-urls")))
+                    token: invocation.text("initial-cluster-token"),
+                    peerURLs: invocation.text("initial-advertise-peer-urls")))
         }
-        let peerURLs = member.config.initialAdvertisePeerURLs.map(\.text).joined(separator: ",")
+        let settings = access.local.settings
         return .configured(
             ConfiguredCluster(
-                name: given("name") ?? member["name"],
-                peerURLs: given("initial-advertise-peer-urls") ?? peerURLs,
-                givenList: given("initial-cluster"), configuredList: member["initial-cluster"],
-                givenToken: given("initial-cluster-token")))
+                name: given("name") ?? settings?["name"], peerURLs: peerURLs,
+                givenList: given("initial-cluster"), configuredList: settings?["initial-cluster"],
+                givenToken: given("initial-cluster-token"), replaced: old))
     }
 
     // MARK: Report
+
+    private func write(_ lines: [String]) { ToolOutput.write(lines.map { $0 + "\n" }.joined()) }
 
     /// Returns the lines that say which state was restored.
     private func describe(_ restore: SnapshotRestore, _ plan: SnapshotRestore.Plan) -> [String] {
@@ -312,39 +299,27 @@ struct RestoreCommand {
         return lines
     }
 
-    private func report(
-        _ restore: SnapshotRestore, _ plan: SnapshotRestore.Plan, _ target: RestoreTarget,
-        discarded: [String] = []
-    ) {
-        let cluster = plan.cluster
-        var lines = describe(restore, plan) + discarded
-        lines.append("member:   \(cluster.local.name) in \(target.directory.root)")
-        lines.append("cluster:  \(cluster.list)")
-        lines += target.asides.map { "old data: \($0)" }
-        let others = cluster.members.map(\.name).filter { $0 != cluster.local.name }.sorted()
-        if invocation.isOn("dry-run") {
-            lines.append("The backup can be restored. Nothing was changed.")
-        } else if member != nil, !others.isEmpty {
-            lines.append(
-                "The other members (\(others.joined(separator: ", "))) need this command, once. "
-                    + "Then start all members.")
-            lines.append("  " + commandForOthers(plan.origin?.arguments ?? [restore.source], plan))
+    private func describeMembers(_ plan: SnapshotRestore.Plan, _ target: RestoreTarget?) -> [String]
+    {
+        guard let cluster = try? plan.cluster.get() else {
+            return ["cluster:  a restore on this machine will ask for the members"]
         }
-        ToolOutput.write(lines.map { $0 + "\n" }.joined())
+        let place = target.map { " in \($0.directory.root)" } ?? ""
+        return ["member:   \(cluster.local.name)\(place)", "cluster:  \(cluster.list)"]
+            + (target?.asides ?? []).map { "old data: \($0)" }
     }
 
-    /// Returns a command that repeats every choice of this restore, so that the result depends
-    /// neither on newer backups, nor on the member lists of the other machines.
-    private func commandForOthers(_ source: [String], _ plan: SnapshotRestore.Plan) -> String {
+    /// Returns the command for the other members. It repeats every choice of this restore, so that
+    /// the result depends neither on newer backups, nor on the member lists of the other machines.
+    private func adviceForOthers(_ source: [String], _ plan: SnapshotRestore.Plan) -> [String] {
+        guard !isDescribedByFlags, let cluster = try? plan.cluster.get(), cluster.members.count > 1
+        else { return [] }
         var words = ["etcd-swift", "snapshot", "restore"] + source
         words += [
-            "--initial-cluster", plan.cluster.list,
-            "--initial-cluster-token", plan.cluster.token, "--bump-revision", "\(plan.bump)",
+            "--initial-cluster", cluster.list,
+            "--initial-cluster-token", cluster.token, "--bump-revision", "\(plan.bump)",
         ]
         if plan.bump > 0 { words.append("--mark-compacted") }
-        if isElsewhere, !invocation.isGiven("config-file") {
-            words += ["--config-file", member?.file ?? "/dev/null"]
-        }
         let repeated = ["data-dir", "wal-dir", "skip-hash-check", "skip-checksums"]
         let flags =
             Self.command.flags.filter { repeated.contains($0.name) }
@@ -356,6 +331,13 @@ struct RestoreCommand {
                 words.append("--\(flag.name)")
             }
         }
-        return words.map { Bytes($0).shellText }.joined(separator: " ")
+        let others = cluster.members.map(\.name).filter { $0 != cluster.local.name }.sorted()
+        let needsName = given("name") ?? given("initial-advertise-peer-urls") != nil
+        let commands = needsName ? others.map { words + ["--name", $0] } : [words]
+        let which = needsName ? "the command with their name" : "this command"
+        return [
+            "The other members (\(others.joined(separator: ", "))) need \(which), once. "
+                + "Then start all members."
+        ] + commands.map { "  " + $0.map { Bytes($0).shellText }.joined(separator: " ") }
     }
 }

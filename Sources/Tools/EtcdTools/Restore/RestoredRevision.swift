@@ -35,6 +35,8 @@ struct RestoredRevision {
     let source: Source
     /// The highest revision of the backups in the same directory or store as the source.
     let highest: Int64
+    /// The revision of the data that the restore replaces; 0 if there is none.
+    let replaced: Int64
 
     /// Returns the amount by which to raise the revision.
     ///
@@ -43,6 +45,17 @@ struct RestoredRevision {
     ///   give it, because each member may see different backups and compute a different amount.
     func bump(restored: () throws -> Int64) throws -> UInt64 {
         precondition(role != .firstOfSeveral || given == nil, "a given amount is not chosen")
+        let amount = try bumpAboveBackups(restored: restored)
+        let gap = try replaced > 0 ? UInt64(clamping: replaced - restored()) : 0
+        if gap <= amount { return amount }
+        // Rounded up, so that members whose old data differs a little get the same amount.
+        let needed = (gap + Self.margin - 1) / Self.margin * Self.margin
+        if given == nil, amount > 0, role != .oneOfSeveral { return needed }
+        warn("the old data has revision \(replaced)", needed: needed)
+        return amount
+    }
+
+    private func bumpAboveBackups(restored: () throws -> Int64) throws -> UInt64 {
         let isShared = role == .oneOfSeveral
         let known = try highest > 0 ? UInt64(clamping: highest - restored()) : 0
         let gap = max(known, source == .beforeEarlierRestore ? Self.margin : 0)
@@ -58,10 +71,7 @@ struct RestoredRevision {
         // The other members may not see the same reason, so this only warns. Like etcd's tool, a
         // restore from a file then keeps the revision.
         if given == 0 || isShared && (given != nil || source != .scheduled) {
-            let advice = Self.flags(needed) + (isShared ? ", the same on all members" : "")
-            ToolOutput.note(
-                "the revision goes back; resumed watchers will miss events",
-                ["reason": reason, "recommended": advice], level: "warn")
+            warn(reason, needed: needed)
             return usual
         }
         if !isShared { return needed }
@@ -70,6 +80,13 @@ struct RestoredRevision {
                 + "differ.\nIf no member is restored yet, restore each with "
                 + "\(Self.flags(needed)).\nIf some members are restored already, use the same "
                 + "flags as for them. If you gave them none, use \(Self.flags(usual)).")
+    }
+
+    private func warn(_ reason: String, needed: UInt64) {
+        let advice = Self.flags(needed) + (role == .oneOfSeveral ? ", the same on all members" : "")
+        ToolOutput.note(
+            "the revision goes back; resumed watchers will miss events",
+            ["reason": reason, "recommended": advice], level: "warn")
     }
 
     private static func flags(_ amount: UInt64) -> String {

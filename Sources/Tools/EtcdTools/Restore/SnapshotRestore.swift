@@ -38,7 +38,8 @@ struct SnapshotRestore {
 
     /// What a restore has found in the backup, and what it makes of that.
     struct Plan {
-        let cluster: InitialCluster
+        /// The new cluster, or why its members are not known. The backup is good in either case.
+        let cluster: Result<InitialCluster, any Error>
         /// The amount by which the revision is raised.
         let bump: UInt64
         var content: BackupContent?
@@ -56,6 +57,8 @@ struct SnapshotRestore {
     /// `--bump-revision`; `nil` if it is not given.
     let givenBump: UInt64?
     var download = BackupDownload()
+    /// The revision of the data that the restore replaces, and the backups in that member's store.
+    var replaced: (revision: Int64, backups: [BackupName]) = (0, [])
     private let files = PosixFileSystem()
 
     /// Creates the data directory. After a failure, the directories are as they were before.
@@ -74,6 +77,7 @@ struct SnapshotRestore {
             try target.prepare()
             ToolOutput.note("restoring snapshot", fields)
             var plan = try await load(into: target.download)
+            let cluster = try plan.cluster.get()
             if target.policy != .needsEmptyDirectory {
                 plan.content = try? BackupContent(of: target.download)
             }
@@ -85,13 +89,13 @@ struct SnapshotRestore {
             try target.install()
             let corruption = try ProgressLine.during("preparing \(directory.database)") {
                 try Bootstrap.restore(
-                    directory, in: files, localID: plan.cluster.local.id,
-                    initialMembers: plan.cluster.members, revisionBump: plan.bump)
+                    directory, in: files, localID: cluster.local.id,
+                    initialMembers: cluster.members, revisionBump: plan.bump)
             }
             if let corruption {
                 ToolOutput.note("cannot restore the keys of the v2 API", ["error": "\(corruption)"])
             }
-            for member in plan.cluster.members { reportAdded(member, to: plan.cluster) }
+            for member in cluster.members { reportAdded(member, to: cluster) }
             try target.setOwner()
             ToolOutput.note("restored snapshot", fields)
             return plan
@@ -196,20 +200,21 @@ struct SnapshotRestore {
             case .configured(let cluster): try read { try cluster.resolve(for: $0, bump: bump) }
             }
         }
-        let planned = try cluster(bump: givenBump ?? 0)
-        var role: RestoredRevision.Role = planned.members.count > 1 ? .oneOfSeveral : .onlyMember
+        let planned = try? cluster(bump: givenBump ?? 0)
+        var role: RestoredRevision.Role =
+            planned?.members.count ?? 1 > 1 ? .oneOfSeveral : .onlyMember
         var kind = backup == nil ? replayLog(onto: path, isBackup: hasDigest, as: role) : .scheduled
-        var known = backup?.names ?? backupsBesideSource
+        var known = backup.map { $0.names + replaced.backups } ?? backupsBesideSource
         if case .configured = members {
             if role == .oneOfSeveral, givenBump == nil { role = .firstOfSeveral }
             if source.split(separator: "/").last.flatMap(BackupName.init) != nil {
                 kind = .scheduled
             }
             if role == .oneOfSeveral,
-                known.contains(where: { $0.cluster == planned.id })
+                known.contains(where: { $0.cluster == planned?.id })
             {
                 // The usual advice, a higher revision, would be wrong for the last member.
-                known.removeAll { $0.cluster == planned.id }
+                known.removeAll { $0.cluster == planned?.id }
                 ToolOutput.note(
                     "this restored cluster has run before; that is expected only if you have just "
                         + "restored and started its other members",
@@ -218,10 +223,11 @@ struct SnapshotRestore {
             }
         }
         let revision = RestoredRevision(
-            given: givenBump, role: role, source: kind, highest: known.map(\.revision).max() ?? 0)
+            given: givenBump, role: role, source: kind, highest: known.map(\.revision).max() ?? 0,
+            replaced: replaced.revision)
         let bump = try revision.bump { try read { try RevisionBump.latest(in: $0) } }
         let former = try read { DatabaseRecords.membership(in: $0, otherwise: Cluster()).members }
-        return Plan(cluster: try cluster(bump: bump), bump: bump, formerMembers: former)
+        return Plan(cluster: Result { try cluster(bump: bump) }, bump: bump, formerMembers: former)
     }
 
     /// Prints etcd's log message "added member". Some scripts wait for it.

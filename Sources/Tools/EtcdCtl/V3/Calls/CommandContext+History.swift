@@ -2,6 +2,7 @@
 //  events.
 
 import EtcdClient
+import EtcdCommandLine
 import EtcdNet
 import EtcdProto
 import NIOCore

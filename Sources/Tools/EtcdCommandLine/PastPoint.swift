@@ -1,23 +1,23 @@
-//  The value of `undo --to` and `history --since`.
+//  The value of `undo --to`, `history --since` and `snapshot restore --at`.
 
-import EtcdCommandLine
-import EtcdConfig
-import RuntimeCore
+package import EtcdConfig
+package import RuntimeCore
 
 /// A point in the history of the keys, given as a revision, a time or an age.
-enum PastPoint: Sendable, Equatable {
+package enum PastPoint: Sendable, Equatable {
     case revision(Int64)
     case time(WallTime)
     /// The point this long before now.
     case age(nanoseconds: Int64)
 
     /// A description of the accepted forms, for help texts.
-    static let forms = "a revision, a time such as 2026-12-22T07:00Z, or an age such as \"10m ago\""
+    package static let forms = "a revision, \(timeForms)"
+    package static let timeForms = "a time such as 2026-12-22T07:00Z, or an age such as \"10m ago\""
 
     /// Parses the value of a flag.
     ///
     /// - Parameter flag: the name of the flag, without dashes.
-    init(_ flag: String, of invocation: ToolInvocation) throws(ToolError) {
+    package init(_ flag: String, of invocation: ToolInvocation) throws(ToolError) {
         let text = invocation.text(flag)
         // The colon of the zone and the seconds may be omitted.
         var time = text
@@ -32,9 +32,10 @@ enum PastPoint: Sendable, Equatable {
         } else if text.hasSuffix(" ago"), let age = Self.nanoseconds(in: text.dropLast(4)) {
             self = .age(nanoseconds: age)
         } else {
-            throw ToolError.arguments(
+            throw ToolError(
                 "--\(flag) \"\(text)\" is not a revision such as 42, a time with its zone such as "
-                    + "2026-12-22T07:00Z, or an age in d, h, m and s such as \"10m ago\"")
+                    + "2026-12-22T07:00Z, or an age in d, h, m and s such as \"10m ago\"",
+                exitCode: ToolExit.badArguments)
         }
     }
 

@@ -1,0 +1,115 @@
+//  Finds the settings and the directories of this machine's member, in one way for all tools.
+
+package import EtcdCommandLine
+package import EtcdConfig
+package import EtcdDataDirectory
+import EtcdProcessSupport
+import Glibc
+import RuntimeCore
+import RuntimePosix
+
+/// The member that a command is about. The flags of the command override its settings.
+package struct InstalledMember {
+    private static let units = "/etc/systemd/system"
+
+    /// The `ETCD_*` variables, completed by `--config-file`, or else by the member's service. `nil`
+    /// for etcd's tools, and after a `problem`.
+    private(set) var found: MemberSettings?
+    /// Why the settings cannot be read. It stops only commands that need them.
+    private(set) var problem: ToolError?
+    private let invocation: ToolInvocation
+
+    package init(_ invocation: ToolInvocation) throws(ToolError) {
+        self.invocation = invocation
+        let given = invocation.given("config-file")
+        if given == nil, invocation.isEtcdTool { return }
+        let environment = ProcessEnvironment.variables.filter { !$0.value.isEmpty }
+        let isHost = Platform.current == .host
+        do {
+            var file = given ?? environment["ETCD_CONFIG_FILE"]
+            let service = isHost ? try Self.service(reading: file) : nil
+            if file == nil, isHost, access(MemberSettings.packagedFile, R_OK) == 0 {
+                file = MemberSettings.packagedFile
+            }
+            found = try MemberSettings(
+                file: service == nil ? file : nil, service: service, environment: environment,
+                readFile: PosixFileSystem().readToEnd,
+                host: ConfigHost(
+                    defaultAddress: HostAddresses.ofDefaultRoute, isInitialized: { _, _ in true },
+                    container: isHost ? nil : MountedFiles()))
+        } catch {
+            // A user who may not read the member's settings works with their own.
+            if given == nil, (error as? FileError)?.kind == .permissionDenied { return }
+            let reason = ToolError(any: error).message
+            problem = ToolError("cannot use the member's configuration: \(reason)")
+            if given != nil, let problem { throw problem }
+        }
+    }
+
+    /// Returns the service that runs the member; if `file` is given, only one that reads this file.
+    private static func service(reading file: String?) throws(ToolError) -> ServiceUnit? {
+        let files = PosixFileSystem()
+        // Until its last step, `migrate` blocks our service, and has a drop-in file in etcd's.
+        let isBlocked = files.resolved("\(units)/etcd-swift.service.d/migration.conf") != nil
+        let switched = ((try? files.list(units)) ?? []).filter { folder in
+            let names = isBlocked ? try? files.list("\(units)/\(folder)") : nil
+            return names?.contains { $0.hasPrefix("zz-etcd-swift.conf") } == true
+        }
+        let names = isBlocked ? switched.map { String($0.dropLast(2)) } : ["etcd-swift"]
+        let services = names.compactMap(show)
+        if let file { return services.first { $0.files.contains(file) } }
+        if services.count == 1 || !isBlocked { return services.first }
+        throw ToolError("cannot tell which service runs the migrated member; add --config-file")
+    }
+
+    /// Asks systemd, which knows the drop-in files and the specifiers of a unit.
+    private static func show(_ name: String) -> ServiceUnit? {
+        guard access("/run/systemd/system", F_OK) == 0,
+            let pipe = popen("systemctl show \(Bytes(name).shellText) 2>/dev/null", "re")
+        else { return nil }
+        defer { pclose(pipe) }
+        let output = AnyIterator { UInt8(exactly: fgetc(pipe)) }
+        return ServiceUnit(shown: String(decoding: Array(output), as: UTF8.self))
+    }
+
+    /// Whether `--data-dir` names another directory than the settings do.
+    private var isElsewhere: Bool {
+        func components(_ path: String) -> [Substring] {
+            (PosixFileSystem().resolved(path) ?? path).split(separator: "/")
+        }
+        guard let given = invocation.given("data-dir"), let own = found?.dataDirectory,
+            found?["data-dir"] != nil || found?.service != nil
+        else { return false }
+        return components(given) != components(own)
+    }
+
+    /// The settings that were found, unless `--data-dir` shows that they are another member's.
+    package var settings: MemberSettings? {
+        isElsewhere && !invocation.isGiven("config-file") ? nil : found
+    }
+
+    /// Returns the member's directories. Throws if neither the flags nor the settings name them.
+    package func directory() throws(ToolError) -> DataDirectory {
+        if invocation.values("data-dir").last == "" { throw ToolError("--data-dir is empty") }
+        guard let root = invocation.given("data-dir") ?? found?.dataDirectory else {
+            throw problem
+                ?? ToolError(
+                    "found no readable configuration that names the data directory; add "
+                        + "--config-file or --data-dir", exitCode: ToolExit.badArguments)
+        }
+        let wal = invocation.given("wal-dir") ?? (isElsewhere ? nil : found?.walDirectory) ?? ""
+        for (flag, path) in [("data-dir", root), ("wal-dir", wal)]
+        where invocation.given(flag) == nil && !path.isEmpty && !path.hasPrefix("/") {
+            // The member may have another working directory than this command.
+            if PosixFileSystem().resolved(path) != nil { continue }
+            throw ToolError(
+                "the configured \(flag) \(path) is relative, and not found here; add --\(flag)")
+        }
+        return DataDirectory(root: root, walDirectory: wal)
+    }
+}
+
+extension ToolInvocation {
+    /// Returns the value of a flag; `nil` if it is empty, or was not given.
+    func given(_ flag: String) -> String? { values(flag).last.flatMap { $0.isEmpty ? nil : $0 } }
+}

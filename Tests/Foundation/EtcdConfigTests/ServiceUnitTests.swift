@@ -1,0 +1,64 @@
+//  The settings that tools find in the units of packages, and in hand-written ones.
+
+import RuntimeCore
+import TestSupport
+import Testing
+
+@testable import EtcdConfig
+
+@Suite(.oneAtATime) struct ServiceUnitTests {
+    private static let files = [
+        "/etc/default/etcd": "DAEMON_ARGS=\"--wal-dir /wal --name=b\"",
+        "/etc/etcd.conf": "ETCD_NAME=\"c\"\nETCD_DATA_DIR=\"/c.etcd\"",
+        "/srv/etcd.yml": "name: d\nwal-dir: wal\n",
+    ]
+
+    private func settings(_ command: String, _ properties: String) throws -> MemberSettings {
+        let shown = "ExecStart={ path=/x ; argv[]=\(command) ; ignore_errors=no ; pid=0 }\n"
+        return try MemberSettings(
+            file: nil, service: ServiceUnit(shown: shown + properties), environment: [:],
+            readFile: { path in
+                if let text = Self.files[path] { return Array(text.utf8) }
+                throw FileError(kind: .notFound, operation: "open", path: path, reason: "")
+            }, host: ConfigHost(isInitialized: { _, _ in true }))
+    }
+
+    @Test(
+        "Flags override environment files, which override the unit's variables",
+        arguments: [
+            (
+                "/usr/bin/etcd-swift",
+                "Environment=ETCD_NAME=a \"ETCD_DATA_DIR=/a b\"\n"
+                    + "EnvironmentFiles=/missing (ignore_errors=yes)", ["a", "/a b", ""]
+            ),
+            (
+                "/usr/bin/etcd-swift $DAEMON_ARGS",
+                "Environment=DAEMON_ARGS= ETCD_NAME=a ETCD_DATA_DIR=/a\n"
+                    + "EnvironmentFiles=/etc/default/etcd (ignore_errors=yes)", ["b", "/a", "/wal"]
+            ),
+            (
+                #"/bin/bash -c GOMAXPROCS=$(nproc) /usr/bin/etcd-swift --name="${ETCD_NAME}" "#
+                    + #"--data-dir="${ETCD_DATA_DIR}" --wal-dir="${UNSET}""#,
+                "EnvironmentFile=/etc/etcd.conf (ignore_errors=yes)", ["c", "/c.etcd", ""]
+            ),
+            (
+                "/bin/etcd --enable-v2 --data-dir keys & more -name e-1", "WorkingDirectory=!/srv/",
+                ["e-1", "/srv/keys & more", ""]
+            ),
+            (
+                "/bin/etcd --name x --config-file etcd.yml", "WorkingDirectory=/srv",
+                ["d", "/srv/d.etcd", "/srv/wal"]
+            ),
+        ] as [(String, String, [String?])])
+    func units(command: String, properties: String, expected: [String?]) throws {
+        let found = try settings(command, properties)
+        #expect([found["name"], found.dataDirectory, found.walDirectory] == expected)
+    }
+
+    @Test(
+        "A value that a shell computes is not guessed",
+        arguments: ["--name $(hostname -s)", "--data-dir /data >> /var/log/etcd"])
+    func shell(flag: String) {
+        #expect(throws: ValueError.self) { try settings("/bin/sh -c etcd \(flag)", "") }
+    }
+}
