@@ -1,23 +1,26 @@
 """The life of one cluster, from Debian's etcd to the second upgrade of our package, by the commands of the manual.
 
 Each procedure meets what the earlier ones have left behind. The cluster has mTLS, users and 200 MB of keys, and a
-client writes throughout."""
+client writes throughout. From the first switch on, each machine keeps encrypted backups and an archive."""
 
 import os
+import re
 import shutil
 import time
 
 import pytest
 
+import documents
 import harness
 import image_engine
 import test_packages
-from machine import ADDRESSES, DEBIAN_NAMES, Machine, Writer, assert_cluster_recovered, copy_certificate, only
+from machine import ADDRESSES, BLOCKS, DEBIAN_NAMES, Machine, Writer, assert_cluster_recovered, copy_certificate, only
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="packages are made of our program only")
 
 ETCD, OURS = "/usr/bin/etcd", "/usr/bin/etcd-swift"
 MEGABYTES = int(os.environ.get("ETCD_SWIFT_LIFE_MEGABYTES", "200"))
+STORE = "/var/backups/etcd"
 READ_BULK = "etcdctl --command-timeout=5m get --prefix bulk/ | sha256sum"
 
 
@@ -71,7 +74,60 @@ class Life:
         assert_cluster_recovered(self.members, self.writer.acknowledged())
         assert member.program(service) == (service, program), title
         assert member.ask(f"{only(member)} {READ_BULK}") == self.bulk, title
+        if member.file(STORE).exists():
+            drill(member)
         print(f"{title} on {member.name}: {time.monotonic() - began:.0f} s", flush=True)
+
+    def lose_everything(self, first):
+        """Deletes all data directories, and restores the cluster from the store on the machine `first`."""
+        writes = self.writer.stop()
+        first.ask("etcdctl put last write")
+        revision = re.search(r'"Revision" : (\d+)', first.ask("etcdctl get last -w fields"))[1]
+        harness.eventually(lambda: f" to {revision}," in first.shell("etcd-swift snapshot list"), 60, "the last upload")
+        line = backup_line(first)
+        for each in self.members:
+            each.shell(each.adapted("systemctl kill -s KILL etcd-swift"))
+            each.do("restore-stop-all")
+            each.shell(each.adapted("rm -r /var/lib/etcd-swift"))
+        command = first.shell(f"{BLOCKS['restore-scheduled'].strip()} --line {line}").splitlines()[-1]
+        for each in self.members:
+            if each is not first:
+                harness.run(["cp", "-an", *first.file(STORE).glob(f"*-{line}*"), each.file(STORE)])
+                each.shell(command)
+        for each in self.members:
+            each.do("restore-start-all")
+        assert_cluster_recovered(self.members, writes)
+        first.do("restore-check")
+        first.ask("etcdctl del --prefix writer/")
+        self.writer = Writer(self.client)
+
+
+def backup_line(member):
+    return re.search(r"(?m)^line\W+(\w+)", member.shell(member.adapted("cat /var/lib/etcd-swift/member/backup-line")))[1]
+
+
+def drill(member):
+    """Runs the manual's drill as cron does, once the store has a backup that the member's archive continues."""
+    def has_backup():
+        if not member.file(member.adapted("/var/lib/etcd-swift/member/backup-line")).exists():
+            return False
+        line = backup_line(member)
+        rows = [row for row in member.shell("etcd-swift snapshot list").splitlines() if row.endswith(line)]
+        return rows and not rows[-1].startswith("after a gap")
+    harness.eventually(has_backup, 180, "a backup", pause=1)
+    report = member.shell("env -i PATH=/usr/bin:/bin " + documents.NAMED["backup-drill"].commands)
+    assert member.adapted(f"member:   {member.name} in /var/lib/etcd-swift\n") in report
+
+
+def schedule_backups(key):
+    recipient = harness.run(["age-keygen", "-o", key], check=True).stderr.split()[-1]
+
+    def action(member):
+        shutil.copy(key, member.file("/root"))
+        member.shell(f"""printf 'ETCD_BACKUP_%s\\n' INTERVAL=2m RETENTION=3 ARCHIVE_INTERVAL=2s \\
+            RECIPIENTS={recipient} >> /etc/default/etcd""")
+        member.do("backup-schedule")
+    return action
 
 
 def migrate(block):
@@ -111,6 +167,7 @@ def raise_version(member):
 def finish(member):
     migrate("migration-finish")(member)
     member.names = []
+    assert member.shell(f"find {STORE} ! -user etcd-swift") == ""
 
 
 def purge(member):
@@ -133,6 +190,7 @@ def test_life_of_a_cluster(closing, tmp_path_factory):
     life.begin_with_etcd()
 
     life.each("switch", migrate("take-over"))
+    life.each("schedule backups", schedule_backups(tmp_path_factory.mktemp("key") / "backup.key"))
     life.each("roll back", migrate("give-back"), ETCD)
     life.each("switch again", migrate("take-over"))
     life.each("upgrade", upgrade(newer, "etcd"))
@@ -143,6 +201,7 @@ def test_life_of_a_cluster(closing, tmp_path_factory):
     life.each("raise the version", raise_version)
     version = "curl -s --cacert $ETCDCTL_CACERT --cert $ETCDCTL_CERT --key $ETCDCTL_KEY https://10.0.0.1:2379/version"
     harness.eventually(lambda: '"etcdcluster":"3.7.0"' in first.ask(version), 60, "the raised version", pause=1)
+    life.step("total loss", first, life.lose_everything)
     life.each("finish", finish, service="etcd-swift")
     life.each("purge etcd", purge, service="etcd-swift")
     life.each("reboot", Machine.reboot, service="etcd-swift")
@@ -150,5 +209,7 @@ def test_life_of_a_cluster(closing, tmp_path_factory):
     first.do("upgrade-check")
     first.do("certificates")
     life.step("renew again", first, renew(first), service="etcd-swift")
+    # This member has joined later, so its configuration lists no members.
+    life.step("total loss again", members[2], life.lose_everything, service="etcd-swift")
     assert "all members have the same v3 keys" in first.ask("etcd-swift diagnose --compare --command-timeout=1m")
     assert_cluster_recovered(members, life.writer.stop())

@@ -158,6 +158,10 @@ def test_migration_and_rollback(set_up, unit):
     # Debian's unit names the member after its machine.
     name = alone.shell("uname -n").strip() if unit == "Debian" else "default"
     alone.assert_recovered_alone({"old": "v3"}, name)
+    # The tools find the member in etcd's unit, and not in the unused configuration of our package.
+    database = alone.shell("readlink /proc/$(systemctl show -p MainPID --value etcd)/fd/* | grep -m1 snap/db$")
+    report = alone.shell("etcd-swift snapshot save drill.db; etcd-swift snapshot restore drill.db --dry-run")
+    assert f"member:   {name} in {database.replace('/member/snap/db', '')}" in report
     put(alone, "new")
     held = state(alone)
     for _ in range(2):

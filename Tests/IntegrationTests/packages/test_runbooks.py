@@ -290,12 +290,21 @@ def test_back_up_and_restore(machines):
     copy_to_all(machines, "backup.db")
     machines[0].ask("etcdctl put kept 'after the backup'; etcdctl put late 1")
     for machine in machines:
-        machine.do("restore-stop")
-    # In a terminal, the next line runs although a command has failed. It must not start an empty member.
-    machines[0].attempt("set +e\n" + BLOCKS["restore"].replace("backup.db", "missing.db"))
-    assert machines[0].attempt("systemctl is-active etcd-swift").stdout == "inactive\n"
+        machine.do("restore-stop-all")
+    # etcd's form makes a cluster of one on each machine, which the manual's check must notice.
     for machine in machines:
-        machine.do("restore")
+        machine.shell(f"""rm -r {DATA}/*; etcd-swift snapshot restore backup.db --data-dir {DATA}
+            systemctl start etcd-swift""")
+    split = machines[0].attempt(machines[0].environment + BLOCKS["restore-check"])
+    assert split.returncode == 1 and "WRONG NUMBER" in split.stdout, split
+    for machine in machines:
+        machine.do("restore-stop-all")
+        machine.shell(f"install -d -o etcd-swift {DATA}/fixtures")
+    command = machines[0].do("restore").splitlines()[-1]
+    for machine in machines[1:]:
+        machine.shell(command)
+    for machine in machines:
+        machine.do("restore-start-all")
     assert_cluster_recovered(machines, writes)
     assert f'"Count" : {len(before)}\n' in machines[0].do("restore-check")
     for machine in machines:
