@@ -6,16 +6,6 @@ import RuntimeCore
 /// A member's view of the backup store: the backups of its own line, which of them are corrupted or
 /// missing, and the other lines. It logs the changes that an operator must know about.
 struct BackupInventory: Sendable {
-    /// What the member has done about a lack of space since the newest backup.
-    struct EarlyDeletions {
-        /// The space that it has freed.
-        var bytes = 0
-        /// How often it has waited in vain for space that something else has taken, and when the
-        /// present wait ends.
-        var waits = 0
-        var waitsUntil: Instant?
-    }
-
     /// How many bytes of earlier backups are verified again after each new backup. At least one
     /// backup is verified, whatever its size.
     private static let checkedBytesMax = 256 << 20
@@ -115,8 +105,7 @@ struct BackupInventory: Sendable {
         return own.filter { expired.contains($0) || older.contains($0) }
     }
 
-    mutating func noteEarlyDeletion(count: Int, bytes: Int) {
-        earlyDeletions.bytes += bytes
+    mutating func noteEarlyDeletion(count: Int) {
         isStoreFull = true
         logger.warning(
             "backup store is full; deleting the oldest backups early",

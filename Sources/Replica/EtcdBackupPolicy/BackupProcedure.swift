@@ -13,9 +13,6 @@ package struct BackupProcedure: Procedure {
 
     /// The longest sleep. It is limited because the wall clock may be changed in the meantime.
     private static let pauseMaxNanoseconds: Int64 = 60_000_000_000
-    /// How often a lasting shortage may cost backups before a new one succeeds. If that does not
-    /// help, deletions free no space, as under snapshots of the file system.
-    private static let waitsMax = 2
     /// The time that another process with this member's data is given to complete a due backup, and
     /// so to reveal that it exists.
     private static let backupNanosecondsMax: UInt64 = 3_600_000_000_000
@@ -64,8 +61,8 @@ package struct BackupProcedure: Procedure {
     /// Whether the deletion of expired backups was postponed because `aloneAt` had not been
     /// reached.
     private var owesRemoval = false
-    /// Whether the present attempt still lacks its backup. If not, it only makes room.
-    private var needsBackup = false
+    /// Whether the present attempt has yet to complete its interval. If not, it only makes room.
+    private var isTurn = false
     /// When to look for room again, after the archive has got none.
     private var searchAt = Instant(nanoseconds: 0)
     /// The members under the alarm CORRUPT at the last attempt, so that each change is logged once.
@@ -132,12 +129,12 @@ package struct BackupProcedure: Procedure {
             draft.rejections.append(failure)
             return request(.reclaimSpace, .measuring(draft))
         case (.watching, .space(let space)):
-            guard findShortage(in: space, for: nil)?.missingBytes ?? 0 > 0,
+            guard assess(space, for: nil)?.missingBytes ?? 0 > 0,
                 now.monotonic >= searchAt
             else { return rest() }
             return request(.list, .listing)
         case (.measuring(let draft), .space(let space)):
-            guard let search = findShortage(in: space, for: draft) else { return proceed(draft) }
+            guard let search = assess(space, for: draft) else { return proceed(draft) }
             return request(.listSegments(line: inventory.line), .listingSegments(search, draft))
         case (.listingSegments(var search, let draft), .segments(let segments)):
             search.add(inventory.own, segments)
@@ -150,6 +147,10 @@ package struct BackupProcedure: Procedure {
         case (.checkingEarlier(let backup, let rest), _):
             inventory.noteCheck(of: backup, error: error)
             return checkEarlier(rest)
+        case (.removing(_, _, let draft), .failed(let failure)) where draft != nil || !isTurn:
+            // A refused deletion has cost no backup, so the next attempt may repeat it.
+            inventory.earlyDeletions = EarlyDeletions()
+            return fail("the store is full, and an old backup cannot be deleted: \(failure)")
         case (.removing(let backup, let rest, let draft), _):
             let wasOldest = backup == inventory.own.first
             inventory.noteDeletion(of: backup, error: error)
@@ -191,10 +192,10 @@ package struct BackupProcedure: Procedure {
         noteSuspects()
         isAlone = now.monotonic >= aloneAt
         let isCompleted = completed == schedule.start(of: attempt.time)
-        needsBackup =
+        isTurn =
             attempt.time >= nextSlot || requiredIndex != nil
             || isCompleted && owesRemoval && isAlone
-        if needsBackup { return request(.list, .listing) }
+        if isTurn { return request(.list, .listing) }
         if inherited == nil { explain(.info, "its first turn is at \(CivilDate(nextSlot).text())") }
         // The archive uses up the room for the next backup, which old backups must then give back.
         return archive == nil ? rest() : request(.measure, .watching)
@@ -214,7 +215,7 @@ package struct BackupProcedure: Procedure {
         inventory.noteCompletion()
         completed = schedule.start(of: attempt.time)
         requiredIndex = nil
-        needsBackup = false
+        isTurn = false
         return request(.measure, .measuring(nil))
     }
 
@@ -227,7 +228,7 @@ package struct BackupProcedure: Procedure {
     }
 
     private mutating func fail(_ reason: String) -> Step {
-        guard needsBackup else {
+        guard isTurn else {
             logger.warning("cannot make room for the next backup", metadata: ["error": "\(reason)"])
             searchAt = now.monotonic.advanced(byNanoseconds: schedule.shortageNanoseconds / 10)
             return rest()
@@ -288,7 +289,7 @@ package struct BackupProcedure: Procedure {
             metrics.note(newest: line?.backups.last { $0.name.time < start })
         }
         inventory.update(backups, line: line, others: others, lineage, at: attempt.time)
-        guard needsBackup else { return request(.measure, .measuring(nil)) }
+        guard isTurn else { return request(.measure, .measuring(nil)) }
         guard let newest = line?.newest, schedule.start(of: newest.name.time) == start,
             newest.name.index >= requiredIndex ?? 0, !isSuspect(newest), !hasTwin
         else { return open(name, of: lineage.member) }
@@ -373,7 +374,7 @@ package struct BackupProcedure: Procedure {
     /// Saves the draft if there is one, and otherwise ends the attempt.
     private mutating func proceed(_ draft: Draft?) -> Step {
         if let draft { return request(.save(draft.name), .saving(draft)) }
-        return needsBackup ? complete() : rest()
+        return isTurn ? complete() : rest()
     }
 
     private mutating func finish(_ draft: Draft, as file: StoredFile) -> Step {
@@ -404,9 +405,9 @@ package struct BackupProcedure: Procedure {
         return remove(inventory.expired(at: attempt.time)[...], for: nil)
     }
 
-    /// Compares the space with what is needed. Returns `nil` if the store neither tells its space,
-    /// nor has rejected a file.
-    private mutating func findShortage(in space: BackupSpace?, for draft: Draft?) -> RoomSearch? {
+    /// Compares the space with what is needed, and ends a wait if it suffices. Returns `nil` if the
+    /// store neither tells its space, nor has rejected a file.
+    private mutating func assess(_ space: BackupSpace?, for draft: Draft?) -> RoomSearch? {
         guard space != nil || draft != nil || archive?.isRejected == true else { return nil }
         let estimate = space?.databaseBytes ?? (draft == nil ? inventory.own.last?.file.size : nil)
         var search = RoomSearch(
@@ -415,7 +416,7 @@ package struct BackupProcedure: Procedure {
         if search.missingBytes > 0 { return search }
         // A quota can leave less than the file system reports.
         if let draft, draft.rejections.count > 1 { search.spareBytes = nil }
-        inventory.earlyDeletions.waitsUntil = nil
+        inventory.earlyDeletions = EarlyDeletions(bytes: inventory.earlyDeletions.bytes)
         return search
     }
 
@@ -425,29 +426,25 @@ package struct BackupProcedure: Procedure {
         guard search.missingBytes > 0, draft != nil || archive != nil else { return proceed(draft) }
         let problem = draft?.rejections.last?.description ?? "\(settings.url) is full"
         let advice = "add space, or see troubleshooting.md#backup-store-is-full"
-        let early = inventory.earlyDeletions
-        let mayTry = settings.retention != .all && early.waits < Self.waitsMax
-        let end =
-            early.waitsUntil ?? now.monotonic.advanced(byNanoseconds: schedule.shortageNanoseconds)
-        switch search.verdict(freed: early.bytes, hasWaited: now.monotonic >= end) {
-        case .wait where mayTry:
+        let verdict = search.verdict(
+            after: inventory.earlyDeletions, now: now.monotonic, by: schedule)
+        switch settings.retention == .all ? .skip : verdict {
+        case .wait(let end):
             inventory.earlyDeletions.waitsUntil = end
             let seconds = end.nanoseconds(since: now.monotonic) / 1_000_000_000 + 1
             return fail(
                 "\(problem); something else has taken the space, so old backups are deleted only "
                     + "if that lasts for another \(seconds) s; \(advice)")
-        case .delete where mayTry && !isAlone:
+        case .delete where !isAlone:
             return fail(
                 "\(problem); after a restart, the deletion of old backups pauses for up to two "
                     + "backup intervals; \(advice)")
-        case .delete(let count, let bytes) where mayTry && mayRemove:
+        case .delete(let count, let then) where mayRemove:
             if let backup = search.unverified {
                 return request(.check(backup.file), .checkingMinimum(backup, search, draft))
             }
-            inventory.noteEarlyDeletion(count: count, bytes: bytes)
-            if now.monotonic >= end {
-                inventory.earlyDeletions = .init(waits: early.waits + (draft == nil ? 0 : 1))
-            }
+            inventory.earlyDeletions = then
+            inventory.noteEarlyDeletion(count: count)
             return remove(inventory.own.prefix(count), for: draft)
         default:
             inventory.earlyDeletions.waitsUntil = nil

@@ -36,16 +36,29 @@ package struct BackupSpace: Sendable {
     static func allocated(_ bytes: Int) -> Int { (bytes + 4_095) / 4_096 * 4_096 }
 }
 
+/// What a member has done about a lack of space since the newest backup.
+struct EarlyDeletions: Sendable {
+    /// The space that it has freed for its own use.
+    var bytes = 0
+    /// How often it has waited, and then deleted without getting room; and when the present wait
+    /// ends.
+    var waits = 0
+    var waitsUntil: Instant?
+}
+
 /// The facts from which a member decides whether to delete backups that the retention keeps.
 struct RoomSearch: Sendable {
     enum Verdict {
-        /// Deleting this many of the oldest backups frees `bytes`.
-        case delete(count: Int, bytes: Int)
+        /// Delete this many of the oldest backups, and continue with the record `then`.
+        case delete(count: Int, then: EarlyDeletions)
         /// Something else has taken the space, and may give it back soon.
-        case wait
+        case wait(until: Instant)
         /// No permitted deletion makes room for the next backup.
         case skip
     }
+
+    /// After this many waits, deletions seem to free no space, as under file system snapshots.
+    private static let waitsMax = 2
 
     /// The backups of the member's line, oldest first, each with the space of the segments that are
     /// deleted with it.
@@ -95,25 +108,28 @@ struct RoomSearch: Sendable {
     }
 
     /// Decides what to do about `missingBytes`.
-    ///
-    /// - Parameters:
-    ///   - freed: the bytes that were deleted early since the newest backup.
-    ///   - hasWaited: whether the verdict `wait` has applied for long enough.
-    func verdict(freed: Int, hasWaited: Bool) -> Verdict {
+    func verdict(after earlier: EarlyDeletions, now: Instant, by schedule: BackupSchedule)
+        -> Verdict
+    {
         var (count, bytes) = (0, 0)
         for size in sizes.prefix(max(0, candidates)) where bytes < missingBytes {
             count += 1
             bytes += size
         }
-        guard let newest = backups.last, count > 0,
+        guard let newest = backups.last, count > 0, earlier.waits < Self.waitsMax,
             bytes + (spareBytes ?? backupBytes / 2) >= backupBytes
         else { return .skip }
         // The member's own use explains the room for two intervals, and the growth of the database,
         // which counts for the database itself and twice in the reserve.
         let growth = max(0, backupBytes - newest.backup.file.size)
         let ownUse = 2 * (backupBytes + newest.segmentBytes) + pendingBytes + 3 * growth
-        if freed + missingBytes <= ownUse { return .delete(count: count, bytes: bytes) }
+        if earlier.bytes + missingBytes <= ownUse {
+            let then = EarlyDeletions(bytes: earlier.bytes + bytes, waits: earlier.waits)
+            return .delete(count: count, then: then)
+        }
         if spareBytes == nil { return .skip }
-        return hasWaited ? .delete(count: count, bytes: bytes) : .wait
+        let end = earlier.waitsUntil ?? now.advanced(byNanoseconds: schedule.shortageNanoseconds)
+        if now < end { return .wait(until: end) }
+        return .delete(count: count, then: EarlyDeletions(waits: earlier.waits + 1))
     }
 }

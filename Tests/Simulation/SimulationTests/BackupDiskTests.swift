@@ -13,10 +13,11 @@ import Testing
     }
 
     /// Returns a disk of 2 GB with 21 backups of 6 MB.
-    private func roomyDisk(writtenBytes: Int? = nil) throws -> BackupDisk {
-        let disk = BackupDisk(
-            .init(capacity: 2_000_000_000, writtenBytes: writtenBytes), databaseBytes: 6 << 20)
-        try pass(hours: 21, disk)
+    private func roomyDisk(writtenBytes: Int? = nil, hours: Int = 1) throws -> BackupDisk {
+        var layout = BackupDisk.Layout(capacity: 2_000_000_000, writtenBytes: writtenBytes)
+        layout.intervalHours = Int64(hours)
+        let disk = BackupDisk(layout, databaseBytes: 6 << 20)
+        try pass(hours: 20 * hours + 1, disk)
         return disk
     }
 
@@ -56,9 +57,19 @@ import Testing
         try pass(hours: 1, disk) { #expect(disk.isBackedUp) }
     }
 
-    @Test("Deletions that free no space end", arguments: [nil, 300] as [Int?])
-    func futileDeletions(writtenBytes: Int?) throws {
-        let disk = try roomyDisk(writtenBytes: writtenBytes)
+    @Test("Backups resume when a full store accepts deletions again")
+    func refusedDeletions() throws {
+        let disk = try roomyDisk()
+        disk.neighbourBytes = disk.spareBytes
+        disk.refusesDeletions = true
+        try pass(hours: 5, disk)
+        disk.refusesDeletions = false
+        try pass(hours: 1, disk) { #expect(disk.isBackedUp) }
+    }
+
+    @Test("Deletions that free no space end", arguments: [nil, 300] as [Int?], [1, 24])
+    func futileDeletions(writtenBytes: Int?, hours: Int) throws {
+        let disk = try roomyDisk(writtenBytes: writtenBytes, hours: hours)
         disk.neighbourBytes = disk.spareBytes - disk.databaseBytes / 2
         disk.deletionsFreeSpace = false
         try pass(hours: 48, disk)

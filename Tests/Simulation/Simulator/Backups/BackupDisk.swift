@@ -14,6 +14,7 @@ package final class BackupDisk {
         package var hasData = true
         /// False for a bucket with a quota.
         package var tellsSpace = true
+        package var intervalHours: Int64 = 1
         /// The size of the entries of each step; `nil` without an archive.
         package var writtenBytes: Int?
 
@@ -39,6 +40,7 @@ package final class BackupDisk {
     package var neighbourBytes = 0
     /// False under snapshots of the file system, or in a bucket with versions.
     package var deletionsFreeSpace = true
+    package var refusesDeletions = false
     package let log = RecordedLog()
     package private(set) var backups: [StoredBackup] = []
     package private(set) var savedBackups = 0
@@ -66,7 +68,9 @@ package final class BackupDisk {
                 backups: metrics)
         }
         backupProcedure = BackupProcedure(
-            .init(url: "disk", intervalNanoseconds: Self.hour, retention: .newest(Self.retention)),
+            .init(
+                url: "disk", intervalNanoseconds: layout.intervalHours * Self.hour,
+                retention: .newest(Self.retention)),
             metrics: metrics, archive: status, random: RandomSource(seed: 1), clock: clock,
             logger: log.logger, slot: { (0, 1) }, suspects: { [] })
         guard let status else { return }
@@ -92,9 +96,11 @@ package final class BackupDisk {
         freeBytes - (layout.hasData ? 2 * databaseBytes + Self.walBytesMax - walBytes : 0)
     }
 
-    /// Whether the newest backup is from the last hour.
+    /// Whether the newest backup is from the last interval.
     package var isBackedUp: Bool {
-        backups.last.map { clock.now().wall <= $0.name.time.advanced(bySeconds: 3_600) } ?? false
+        backups.last.map {
+            clock.now().wall <= $0.name.time.advanced(bySeconds: layout.intervalHours * 3_600)
+        } ?? false
     }
 
     /// Whether all entries can be restored.
@@ -176,6 +182,7 @@ package final class BackupDisk {
             backups.append(StoredBackup(file)!)
             savedBackups += 1
             return .saved(file)
+        case .remove where refusesDeletions: return .failed(BackupError("status 503"))
         case .remove(let file): try remove(file)
         case .removeSegments(let oldest):
             while let first = segments.first, first.name.last <= oldest.index {
