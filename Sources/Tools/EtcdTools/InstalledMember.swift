@@ -14,7 +14,7 @@ package struct InstalledMember {
 
     /// The `ETCD_*` variables, completed by `--config-file`, or else by the member's service. `nil`
     /// for etcd's tools, and after a `problem`.
-    private(set) var found: MemberSettings?
+    private(set) var machineSettings: MemberSettings?
     /// Why the settings cannot be read. It stops only commands that need them.
     private(set) var problem: ToolError?
     private let invocation: ToolInvocation
@@ -31,7 +31,7 @@ package struct InstalledMember {
             if file == nil, isHost, access(MemberSettings.packagedFile, R_OK) == 0 {
                 file = MemberSettings.packagedFile
             }
-            found = try MemberSettings(
+            machineSettings = try MemberSettings(
                 file: service == nil ? file : nil, service: service, environment: environment,
                 readFile: PosixFileSystem().readToEnd,
                 host: ConfigHost(
@@ -57,7 +57,7 @@ package struct InstalledMember {
         }
         let names = isBlocked ? switched.map { String($0.dropLast(2)) } : ["etcd-swift"]
         let services = names.compactMap(show)
-        if let file { return services.first { $0.files.contains(file) } }
+        if let file { return services.first { $0.files.contains(files.resolved(file) ?? file) } }
         if services.count == 1 || !isBlocked { return services.first }
         throw ToolError("cannot tell which service runs the migrated member; add --config-file")
     }
@@ -72,32 +72,42 @@ package struct InstalledMember {
         return ServiceUnit(shown: String(decoding: Array(output), as: UTF8.self))
     }
 
-    /// Whether `--data-dir` names another directory than the settings do.
-    private var isElsewhere: Bool {
+    /// Whether `--data-dir`, if it is given, is the directory that the settings name.
+    var hasOwnDirectory: Bool {
         func components(_ path: String) -> [Substring] {
             (PosixFileSystem().resolved(path) ?? path).split(separator: "/")
         }
-        guard let given = invocation.given("data-dir"), let own = found?.dataDirectory,
-            found?["data-dir"] != nil || found?.service != nil
-        else { return false }
-        return components(given) != components(own)
+        guard let given = invocation.given("data-dir") else { return true }
+        return components(given) == machineSettings?.dataDirectory.map(components)
     }
 
-    /// The settings that were found, unless `--data-dir` shows that they are another member's.
+    /// Whether `--data-dir` contradicts the settings.
+    private var isElsewhere: Bool { !hasOwnDirectory && machineSettings?["data-dir"] != nil }
+
+    /// The machine's settings, unless `--data-dir` shows that they are another member's.
     package var settings: MemberSettings? {
-        isElsewhere && !invocation.isGiven("config-file") ? nil : found
+        isElsewhere && !invocation.isGiven("config-file") ? nil : machineSettings
     }
 
-    /// Returns the member's directories. Throws if neither the flags nor the settings name them.
+    /// Returns the member's directories. Throws unless the flags or the settings name them.
     package func directory() throws(ToolError) -> DataDirectory {
-        if invocation.values("data-dir").last == "" { throw ToolError("--data-dir is empty") }
-        guard let root = invocation.given("data-dir") ?? found?.dataDirectory else {
+        let isChosen = invocation.isGiven("config-file")
+        // With another name, the settings may be the unused ones of the package.
+        let isOther =
+            invocation.given("name").map { $0 != machineSettings?.config.name && !isChosen } == true
+        let configured =
+            isOther || invocation.isGiven("data-dir") ? nil : machineSettings?.dataDirectory
+        guard let root = invocation.given("data-dir") ?? configured else {
             throw problem
                 ?? ToolError(
-                    "found no readable configuration that names the data directory; add "
+                    "found no readable configuration that names this member's data directory; add "
                         + "--config-file or --data-dir", exitCode: ToolExit.badArguments)
         }
-        let wal = invocation.given("wal-dir") ?? (isElsewhere ? nil : found?.walDirectory) ?? ""
+        let wal =
+            invocation.given("wal-dir") ?? (isElsewhere ? nil : machineSettings?.walDirectory) ?? ""
+        guard wal.isEmpty || hasOwnDirectory || isChosen || invocation.isGiven("wal-dir") else {
+            throw ToolError("cannot tell whether \(wal) is the WAL of \(root); add --wal-dir")
+        }
         for (flag, path) in [("data-dir", root), ("wal-dir", wal)]
         where invocation.given(flag) == nil && !path.isEmpty && !path.hasPrefix("/") {
             // The member may have another working directory than this command.

@@ -38,7 +38,7 @@ import Testing
             ),
             (
                 #"/bin/bash -c GOMAXPROCS=$(nproc) /usr/bin/etcd-swift --name="${ETCD_NAME}" "#
-                    + #"--data-dir="${ETCD_DATA_DIR}" --wal-dir="${UNSET}""#,
+                    + #"--data-dir="${ETCD_DATA_DIR}" --wal-dir="${ETCD_WAL_DIR}""#,
                 "EnvironmentFile=/etc/etcd.conf (ignore_errors=yes)", ["c", "/c.etcd", ""]
             ),
             (
@@ -49,6 +49,8 @@ import Testing
                 "/bin/etcd --name x --config-file etcd.yml", "WorkingDirectory=/srv",
                 ["d", "/srv/d.etcd", "/srv/wal"]
             ),
+            ("/bin/sh -c etcd --name f --log-level info 2>&1", "", ["f", "/f.etcd", ""]),
+            ("/opt/start-etcd --name g", "", [nil, nil, ""]),
         ] as [(String, String, [String?])])
     func units(command: String, properties: String, expected: [String?]) throws {
         let found = try settings(command, properties)
@@ -57,7 +59,9 @@ import Testing
 
     @Test(
         "A value that a shell computes is not guessed",
-        arguments: ["--name $(hostname -s)", "--data-dir /data >> /var/log/etcd"])
+        arguments: [
+            "--name $(hostname -s)", "--data-dir /data >> /var/log/etcd", "--wal-dir /$HOSTNAME",
+        ])
     func shell(flag: String) {
         #expect(throws: ValueError.self) { try settings("/bin/sh -c etcd \(flag)", "") }
     }

@@ -75,6 +75,12 @@ import Testing
         #expect(offers.map { String($0) } == (saved == "456" ? [] : [list("123")]))
     }
 
+    @Test("Members that have replaced others since the backup are not forgotten")
+    func replacedMembers() {
+        let cluster = ConfiguredCluster(name: "1", peerURLs: url("1"), replaced: members("145"))
+        #expect(throws: ToolError.self) { try cluster.resolve(saved: members("123"), token: "t") }
+    }
+
     @Test(
         "A scheduled backup gets a higher revision than the data that it replaces",
         arguments: [(56, 1), (1_000_000_006, 1), (1_000_000_056, 2), (2_000_000_006, 2)]

@@ -7,7 +7,6 @@ import RuntimeCore
 package struct MemberSettings: Sendable {
     /// The environment file of the packaged systemd unit.
     package static let packagedFile = "/etc/etcd-swift/etcd-swift.conf"
-    private static let needed = ["config-file", "name", "data-dir", "initial-advertise-peer-urls"]
 
     /// The file that was read; `nil` if a service or only the environment configures the member.
     package let file: String?
@@ -56,18 +55,23 @@ package struct MemberSettings: Sendable {
         let validation = ConfigValidation(sources, host: host)
         settings = validation.settings
         for problem in validation.problems where problem.severity == .error {
-            let isOfStore =
-                problem.setting == "backup-url" || problem.setting.hasPrefix("backup-s3-")
-            guard isOfStore || Self.needed.contains(problem.setting) else { continue }
+            guard Self.needs(problem.setting) else { continue }
             throw ValueError(settings.hidingSecrets(in: problem.message))
         }
         self.file = file
         self.service = service
         self.environment = variables
         config = validation.config
-        let isKnown = settings.hasText("data-dir") || host.container != nil || service != nil
+        let isKnown =
+            settings.hasText("data-dir") || host.container != nil || service?.arguments != nil
         dataDirectory = isKnown ? resolve(config.dataDirectory) : nil
         walDirectory = resolve(config.walDirectory)
+    }
+
+    /// Returns whether the tools cannot do without a correct value of this setting.
+    static func needs(_ name: String) -> Bool {
+        ["config-file", "name", "data-dir", "wal-dir", "initial-advertise-peer-urls", "backup-url"]
+            .contains(name) || name.hasPrefix("backup-s3-")
     }
 
     /// Returns the value of a setting; `nil` if it is not set.

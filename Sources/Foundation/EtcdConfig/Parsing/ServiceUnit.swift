@@ -24,6 +24,12 @@ package struct ServiceUnit: Sendable {
         }
     }
 
+    /// The command line after the name of the program; `nil` if a wrapper script hides it.
+    var arguments: Substring? {
+        let command = #/argv\[\]=(?:.*?[ /])??etcd(?:-swift)?( .*|) ; ignore_errors=/#
+        return values("ExecStart")[0].firstMatch(of: command)?.1
+    }
+
     /// Returns the absolute path that the service means by `path`.
     func resolve(_ path: String) -> String {
         if path.isEmpty || path.hasPrefix("/") { return path }
@@ -34,7 +40,7 @@ package struct ServiceUnit: Sendable {
     /// Returns the environment of the service, with its flags as `ETCD_*` variables.
     ///
     /// - Parameter contents: the texts of those `files` that exist.
-    /// - Throws: if only a shell could tell the value of a flag.
+    /// - Throws: if only a shell could tell the value of a flag that the tools need.
     func variables(contents: [String]) throws(ValueError) -> [String: String] {
         var variables: [String: String] = [:]
         // The output does not reliably quote blanks, so a value ends where the next name begins.
@@ -45,15 +51,15 @@ package struct ServiceUnit: Sendable {
         for entry in contents.flatMap({ KeyValueFile($0).entries }) {
             variables[entry.key] = entry.value
         }
-        let written = values("ExecStart")[0].firstMatch(of: #/argv\[\]=(.*) ; ignore_errors=/#)
-        let command = (written?.1 ?? "").replacing(#/\$\{?(\w+)\}?/#) {
-            variables[String($0.1)] ?? ""
+        // For systemd, an unknown variable is empty. A shell may know it, as it knows HOSTNAME.
+        let hasShell = values("ExecStart")[0].contains("sh -c ")
+        let command = (arguments ?? "").replacing(#/\$\{?(\w+)\}?/#) {
+            variables[String($0.1)] ?? (hasShell && !$0.1.hasPrefix("ETCD_") ? "$" : "")
         }
-        for flag in command.matches(of: #/\s--?([\w-]+)(=?)(.*?)(?=\s+-|\s*$)/#)
-        where flag.1 == "config-file" || Setting.named(String(flag.1)) != nil {
+        for flag in command.matches(of: #/\s--?([\w-]+)(=?)(.*?)(?=\s+-|\s*$)/#) {
             let value = String(flag.3).trimmingBlanks.withoutQuotes
-            if value.contains(where: "$`>|;".contains) {
-                throw ValueError("only a shell can tell the value of --\(flag.1) in ExecStart")
+            if value.contains(where: "$`>|;%}".contains), MemberSettings.needs(String(flag.1)) {
+                throw ValueError("cannot tell the value of --\(flag.1) in the service's ExecStart")
             }
             variables[Setting.variable(for: String(flag.1))] =
                 value.isEmpty && flag.2.isEmpty ? "true" : value

@@ -66,7 +66,7 @@ extension BackupDownload {
     init(_ access: StoreAccess, activity: String = "reading") throws(ToolError) {
         let invocation = access.invocation
         self.init(activity: activity, allowsUnencrypted: invocation.isOn("allow-unencrypted"))
-        if let own = access.local.found?.config.backup, !own.recipients.isEmpty {
+        if let own = access.local.machineSettings?.config.backup, !own.recipients.isEmpty {
             encryptedStore = "\(own.location)"
         }
         for path in invocation.list("identity-file") where invocation.isGiven("identity-file") {

@@ -30,7 +30,8 @@ struct StoreAccess {
 
     /// Returns the argument of the command, or else the backup URL of the member or the machine.
     func source() throws(ToolError) -> String {
-        if let source = invocation.arguments.first ?? ownURL ?? local.found?["backup-url"] {
+        if let source = invocation.arguments.first ?? ownURL ?? local.machineSettings?["backup-url"]
+        {
             return source
         }
         let argument =
@@ -55,8 +56,8 @@ struct StoreAccess {
             if url.hasPrefix("s3:"), let problem = local.problem { throw problem }
             let applies =
                 invocation.isGiven("config-file")
-                || bucket(url) == bucket(local.found?["backup-url"])
-            let member = applies ? local.found : nil
+                || bucket(url) == bucket(local.machineSettings?["backup-url"])
+            let member = applies ? local.machineSettings : nil
             var limits = StoreLimits()
             limits.stallSeconds = stallSeconds ?? limits.stallSeconds
             limits.reportStall = {

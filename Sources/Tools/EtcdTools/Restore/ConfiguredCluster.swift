@@ -78,7 +78,9 @@ struct ConfiguredCluster {
         }
         // Members that have joined since the backup could otherwise go on as a second cluster.
         let old = voters(replaced)
-        if includesLocal(old), lists.allSatisfy({ names($0.text).count < names(old).count }) {
+        if includesLocal(old), names(old).count > 1,
+            !lists.contains(where: { Self.urls(in: old).isSubset(of: Self.urls(in: $0.text)) })
+        {
             lists.append(("in the old data", old))
         }
         let usable = lists.filter { $0.text == configuredList || includesLocal($0.text) }
@@ -102,7 +104,7 @@ struct ConfiguredCluster {
         return ToolError(
             "cannot tell which of these members this machine is: \(list)\n"
                 + (url == InitialCluster.standardURL
-                    ? "Add --name with its name in that list, or the member's --config-file. "
+                    ? "Add --name with its name in that list and --data-dir, or its --config-file. "
                     : "Its peer URL is \(url). Restore those members, and let this one join them. ")
                 + "To restore other members instead, list all of them as NAME=URL in "
                 + "--initial-cluster.")

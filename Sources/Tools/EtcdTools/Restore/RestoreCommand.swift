@@ -72,9 +72,8 @@ struct RestoreCommand {
         access = try StoreAccess(invocation)
     }
 
-    /// Whether the flags alone describe the members. Those of a command line that etcd's tool
-    /// accepts do so with their defaults, so that it keeps its meaning. Our form must name the
-    /// members, because the defaults would make a cluster of one on each machine.
+    /// Whether the flags alone describe the members. A command line that etcd's tool accepts keeps
+    /// its meaning, including the default of a cluster of one. Our form has no such default.
     private var isDescribedByFlags: Bool {
         guard let source = invocation.arguments.first, !invocation.isGiven("config-file") else {
             return false
@@ -86,7 +85,7 @@ struct RestoreCommand {
         }
         return invocation.isGiven("initial-advertise-peer-urls")
             || !invocation.isOn("move-aside")
-                && list.contains("\(name)=\(InitialCluster.standardURL)")
+                && list.split(separator: ",").contains("\(name)=\(InitialCluster.standardURL)")
     }
 
     private func given(_ flag: String) -> String? { invocation.given(flag) }
@@ -198,7 +197,7 @@ struct RestoreCommand {
         func ask(_ urls: [String], own: [String], restored: String?) async throws(ToolError)
             -> RunningPeers
         {
-            let tls = access.local.found?.config.peerTLS
+            let tls = access.local.machineSettings?.config.peerTLS
             let running = await RunningPeers(at: urls, own: own, restored: restored, tls: tls)
             if !invocation.isOn("discard-newer") { try running.requireNoQuorum() }
             return running
@@ -320,7 +319,11 @@ struct RestoreCommand {
             "--initial-cluster-token", cluster.token, "--bump-revision", "\(plan.bump)",
         ]
         if plan.bump > 0 { words.append("--mark-compacted") }
-        let repeated = ["data-dir", "wal-dir", "skip-hash-check", "skip-checksums"]
+        let needsName = given("name") ?? given("initial-advertise-peer-urls") != nil
+        let needsDirectory =
+            given("data-dir") != nil && (needsName || !access.local.hasOwnDirectory)
+        let repeated =
+            ["wal-dir", "skip-hash-check", "skip-checksums"] + (needsDirectory ? ["data-dir"] : [])
         let flags =
             Self.command.flags.filter { repeated.contains($0.name) }
             + ProgramCommand.memberRestoreOptions + StoreAccess.flags
@@ -332,11 +335,11 @@ struct RestoreCommand {
             }
         }
         let others = cluster.members.map(\.name).filter { $0 != cluster.local.name }.sorted()
-        let needsName = given("name") ?? given("initial-advertise-peer-urls") != nil
         let commands = needsName ? others.map { words + ["--name", $0] } : [words]
         let which = needsName ? "the command with their name" : "this command"
         return [
             "The other members (\(others.joined(separator: ", "))) need \(which), once. "
+                + (needsDirectory ? "Give each its own --data-dir. " : "")
                 + "Then start all members."
         ] + commands.map { "  " + $0.map { Bytes($0).shellText }.joined(separator: " ") }
     }
