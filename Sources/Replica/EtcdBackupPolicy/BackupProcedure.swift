@@ -63,6 +63,8 @@ package struct BackupProcedure: Procedure {
     private var owesRemoval = false
     /// Whether the present attempt has yet to complete its interval. If not, it only makes room.
     private var isTurn = false
+    /// Whether this member has begun a backup in the present attempt.
+    private var hasOwnBackup = false
     /// When to look for room again, after the archive has got none.
     private var searchAt = Instant(nanoseconds: 0)
     /// The members under the alarm CORRUPT at the last attempt, so that each change is logged once.
@@ -129,7 +131,7 @@ package struct BackupProcedure: Procedure {
             draft.rejections.append(failure)
             return request(.reclaimSpace, .measuring(draft))
         case (.watching, .space(let space)):
-            guard assess(space, for: nil)?.missingBytes ?? 0 > 0,
+            guard assess(space, for: nil)?.isUrgent == true,
                 now.monotonic >= searchAt
             else { return rest() }
             return request(.list, .listing)
@@ -179,6 +181,7 @@ package struct BackupProcedure: Procedure {
 
     private mutating func beginAttempt() -> Step {
         attempt.time = now.wall
+        hasOwnBackup = false
         if let index = archive?.takeBackupRequest() {
             requiredIndex = index
             completed = nil
@@ -368,6 +371,7 @@ package struct BackupProcedure: Procedure {
             return fail("the alarm CORRUPT says that this member's keys may be wrong")
         }
         expectOriginal(within: Self.backupNanosecondsMax)
+        hasOwnBackup = true
         return request(.openDatabase, .saving(Draft(name: name, began: now.monotonic)))
     }
 
@@ -413,6 +417,7 @@ package struct BackupProcedure: Procedure {
         var search = RoomSearch(
             backupBytes: max(draft?.size ?? 0, estimate ?? 0),
             pendingBytes: archive?.pendingBytes ?? 0, spareBytes: space?.spareBytes)
+        search.hasOwnBackup = hasOwnBackup
         if search.missingBytes > 0 { return search }
         // A quota can leave less than the file system reports.
         if let draft, draft.rejections.count > 1 { search.spareBytes = nil }
@@ -423,7 +428,8 @@ package struct BackupProcedure: Procedure {
     /// Deletes the oldest backups as `search` decides, although the retention would keep them.
     /// First verifies the newer backups that are always kept.
     private mutating func makeRoom(_ search: RoomSearch, for draft: Draft?) -> Step {
-        guard search.missingBytes > 0, draft != nil || archive != nil else { return proceed(draft) }
+        let servesArchive = archive != nil && (hasOwnBackup || search.isUrgent)
+        guard search.missingBytes > 0, draft != nil || servesArchive else { return proceed(draft) }
         let problem = draft?.rejections.last?.description ?? "\(settings.url) is full"
         let advice = "add space, or see troubleshooting.md#backup-store-is-full"
         let verdict = search.verdict(

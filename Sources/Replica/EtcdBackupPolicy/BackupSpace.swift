@@ -68,6 +68,8 @@ struct RoomSearch: Sendable {
     let pendingBytes: Int
     /// `nil` if the store has rejected a file, and does not tell how much space is missing.
     var spareBytes: Int?
+    /// Whether this member is making a backup, or has just made one.
+    var hasOwnBackup = false
     /// The number of oldest backups that may be deleted, and of later ones that were found intact.
     var candidates = 0
     var verified = 0
@@ -97,6 +99,9 @@ struct RoomSearch: Sendable {
 
     var missingBytes: Int { backupBytes + pendingBytes - (spareBytes ?? 0) }
 
+    /// Whether the archive is about to run out of space.
+    var isUrgent: Bool { spareBytes ?? 0 < pendingBytes + backupBytes / 8 }
+
     private var sizes: [Int] {
         backups.map { BackupSpace.allocated($0.backup.file.size) + $0.segmentBytes }
     }
@@ -119,11 +124,13 @@ struct RoomSearch: Sendable {
         guard let newest = backups.last, count > 0, earlier.waits < Self.waitsMax,
             bytes + (spareBytes ?? backupBytes / 2) >= backupBytes
         else { return .skip }
-        // The member's own use explains the room for two intervals, and the growth of the database,
-        // which counts for the database itself and twice in the reserve.
+        // The member's own use explains the backups and segments of two intervals, and the growth
+        // of the database, which counts once for itself and twice in the reserve.
         let growth = max(0, backupBytes - newest.backup.file.size)
-        let ownUse = 2 * (backupBytes + newest.segmentBytes) + pendingBytes + 3 * growth
-        if earlier.bytes + missingBytes <= ownUse {
+        let writes = 2 * newest.segmentBytes + pendingBytes + 3 * growth
+        if earlier.bytes + missingBytes <= writes + 2 * backupBytes,
+            hasOwnBackup || spareBytes == nil || missingBytes <= writes
+        {
             let then = EarlyDeletions(bytes: earlier.bytes + bytes, waits: earlier.waits)
             return .delete(count: count, then: then)
         }

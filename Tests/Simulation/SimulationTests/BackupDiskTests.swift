@@ -49,6 +49,14 @@ import Testing
         #expect(disk.isBackedUp && disk.isArchived && disk.backups.count >= 11)
     }
 
+    @Test("A neighbour between two backups costs none", arguments: [0, 4 << 20])
+    func neighbourBetweenBackups(leftBytes: Int) throws {
+        let disk = try roomyDisk(writtenBytes: 300, hours: 2)
+        disk.neighbourBytes = disk.spareBytes - leftBytes
+        for _ in 0..<3 { try disk.step() }
+        #expect(disk.earlyDeletions == 0)
+    }
+
     @Test("A database that grows quickly gets the room of old backups at once")
     func growth() throws {
         let disk = try roomyDisk()
