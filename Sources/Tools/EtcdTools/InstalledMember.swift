@@ -91,12 +91,17 @@ package struct InstalledMember {
 
     /// Returns the member's directories. Throws unless the flags or the settings name them.
     package func directory() throws(ToolError) -> DataDirectory {
+        // The command that a restore prints for other members has empty paths to fill in.
+        let paths = invocation.words.last == "restore" ? ["data-dir", "wal-dir"] : ["data-dir"]
+        for flag in paths where invocation.values(flag).last == "" {
+            throw ToolError("--\(flag) is empty; give the directory of this machine's member")
+        }
         let isChosen = invocation.isGiven("config-file")
         // With another name, the settings may be the unused ones of the package.
         let isOther =
             invocation.given("name").map { $0 != machineSettings?.config.name && !isChosen } == true
         let configured =
-            isOther || invocation.isGiven("data-dir") ? nil : machineSettings?.dataDirectory
+            isOther ? nil : machineSettings?.dataDirectory
         guard let root = invocation.given("data-dir") ?? configured else {
             throw problem
                 ?? ToolError(

@@ -118,7 +118,9 @@ def test_manual_backup(closing, tmp_path, settings):
             assert refused.returncode != 0 and flag in refused.stderr, refused
             words += [flag, value]
         for member, line in zip(cluster.members[1:], harness.run(words, check=True).stdout.splitlines()[-2:]):
-            harness.run([US, *shlex.split(line.replace(first.data_dir, member.data_dir))[1:]], check=True)
+            words = [US, *shlex.split(line)[1:]]
+            assert "--data-dir is empty" in harness.run(words).stderr
+            harness.run([word or member.data_dir for word in words], check=True)
     assert_restored(cluster.start().members, expected)
     assert f'"msg":"saved","path":"{path}"' in saved.stderr
 

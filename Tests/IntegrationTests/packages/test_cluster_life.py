@@ -86,7 +86,7 @@ class Life:
         harness.eventually(lambda: f" to {revision}," in first.shell("etcd-swift snapshot list"), 60, "the last upload")
         line = backup_line(first)
         for each in self.members:
-            each.shell(each.adapted("systemctl kill -s KILL etcd-swift"))
+            each.shell(each.adapted("kill -9 $(systemctl show -p MainPID --value etcd-swift)"))
             each.do("restore-stop-all")
             each.shell(each.adapted("rm -r /var/lib/etcd-swift"))
         command = first.shell(f"{BLOCKS['restore-scheduled'].strip()} --line {line}").splitlines()[-1]

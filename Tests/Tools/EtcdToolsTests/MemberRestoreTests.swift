@@ -51,11 +51,15 @@ import Testing
     }
 
     @Test(
-        "Without settings, only the name or a backup of one member shows which member is restored",
-        arguments: [(nil, "123", nil), ("2", "123", "2"), ("4", "123", nil), (nil, "3", "3")]
+        "Without settings, only the name or the old data shows which member is restored",
+        arguments: [
+            (nil, "123", nil), ("2", "123", "2"), ("4", "123", nil), (nil, "3", "3"),
+            (nil, "4", nil),
+        ]
             as [(String?, String, String?)])
     func withoutSettings(name: String?, saved: String, local: String?) throws {
-        let cluster = try? ConfiguredCluster(name: name).resolve(saved: members(saved), token: "t")
+        let cluster = try? ConfiguredCluster(name: name, replaced: members("3")).resolve(
+            saved: members(saved), token: "t")
         #expect(cluster?.local.name == local)
         #expect(cluster?.list == local.map { _ in list(saved) })
     }
@@ -73,6 +77,16 @@ import Testing
         }
         let offers = error.message.split(separator: ": --initial-cluster ").dropFirst()
         #expect(offers.map { String($0) } == (saved == "456" ? [] : [list("123")]))
+    }
+
+    @Test("The package's default settings do not turn a member of three into a cluster of one")
+    func defaultSettings() {
+        let url = InitialCluster.standardURL
+        let saved = [Member(id: MemberID(1), peerURLs: [url], isLearner: false, name: "default")]
+        var cluster = ConfiguredCluster(name: "default", peerURLs: url)
+        #expect(throws: Never.self) { try cluster.resolve(saved: saved, token: "t") }
+        cluster.replaced = members("123")
+        #expect(throws: ToolError.self) { try cluster.resolve(saved: saved, token: "t") }
     }
 
     @Test("Members that have replaced others since the backup are not forgotten")

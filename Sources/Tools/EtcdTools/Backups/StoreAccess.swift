@@ -39,7 +39,9 @@ struct StoreAccess {
         throw local.problem
             ?? ToolError(
                 "found no readable configuration with ETCD_BACKUP_URL; give \(argument), "
-                    + "or the member's --config-file or --data-dir", exitCode: ToolExit.badArguments
+                    + "or the member's --config-file"
+                    + (invocation.isGiven("data-dir") ? "" : " or --data-dir"),
+                exitCode: ToolExit.badArguments
             )
     }
 

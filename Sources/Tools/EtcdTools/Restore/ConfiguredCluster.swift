@@ -38,15 +38,22 @@ struct ConfiguredCluster {
         let own = Set(try peerURLs.map(ConfigURL.list)?.map(\.text) ?? [])
         let list = try givenList ?? agreedList(saved: saved, own: own)
         let entries = try ServerConfig.ClusterEntry.list(list)
-        let isOnly = name == nil && own.isEmpty && Set(entries.map(\.name)).count == 1
+        let isSingle = Set(entries.map(\.name)).count == 1
+        // A backup of one member is no evidence by itself, because the cluster may have grown.
+        let isOnly =
+            isSingle && hasNoURLs && name == nil
+            && (givenList != nil || Self.urls(in: list) == Set(replaced.flatMap(\.peerURLs)))
         let local =
             entries.first { $0.name == name }
-            ?? entries.first { isOnly || own.contains($0.url.text) }
+            ?? entries.first { isOnly || own.contains($0.url.text) && (isSingle || !hasNoURLs) }
         guard let local = local?.name else { throw unknownMember(of: list) }
         let urls = entries.filter { $0.name == local }.map(\.url.text).joined(separator: ",")
         return try InitialCluster(
-            name: local, cluster: list, token: token, peerURLs: peerURLs ?? urls)
+            name: local, cluster: list, token: token, peerURLs: isOnly ? urls : peerURLs ?? urls)
     }
+
+    /// Whether the peer URLs say nothing about this member. Every machine has the default URL.
+    private var hasNoURLs: Bool { peerURLs == nil || peerURLs == InitialCluster.standardURL }
 
     /// Returns the members on which the configuration, the backup and the old data agree.
     ///
@@ -60,7 +67,7 @@ struct ConfiguredCluster {
                 .sorted().joined(separator: ",")
         }
         func includesLocal(_ list: String) -> Bool {
-            own.isEmpty || !own.isDisjoint(with: Self.urls(in: list))
+            hasNoURLs || !own.isDisjoint(with: Self.urls(in: list))
         }
         func names(_ list: String) -> Set<String> {
             Set((try? ServerConfig.ClusterEntry.list(list))?.map(\.name) ?? [])
@@ -100,13 +107,13 @@ struct ConfiguredCluster {
     }
 
     private func unknownMember(of list: String) -> ToolError {
-        let url = peerURLs ?? InitialCluster.standardURL
+        let entry = "\(name ?? "default")=\(peerURLs ?? InitialCluster.standardURL)"
         return ToolError(
             "cannot tell which of these members this machine is: \(list)\n"
-                + (url == InitialCluster.standardURL
-                    ? "Add --name with its name in that list and --data-dir, or its --config-file. "
-                    : "Its peer URL is \(url). Restore those members, and let this one join them. ")
-                + "To restore other members instead, list all of them as NAME=URL in "
-                + "--initial-cluster.")
+                + (hasNoURLs
+                    ? "To restore that cluster, add this member's --name and --data-dir, or its "
+                        + "--config-file.\n" : "")
+                + "For a cluster with other members, such as a test copy, list all of them in "
+                + "--initial-cluster, in the form \(entry).")
     }
 }

@@ -191,6 +191,9 @@ struct RestoreCommand {
     private func replaceMember(
         by restore: SnapshotRestore, in target: RestoreTarget, of oldMembers: [Member]
     ) async throws(ToolError) {
+        if let problem = access.local.problem, given("name") == nil {
+            throw ToolError("\(problem.message)\nTo restore without it, add --name.")
+        }
         let settings = access.local.settings
         let configured = isDescribedByFlags ? nil : settings?["initial-cluster"]
         let listed = [given("initial-cluster"), configured].flatMap(ConfiguredCluster.urls)
@@ -255,9 +258,7 @@ struct RestoreCommand {
     private var peerURLs: String? {
         let (flag, settings) = ("initial-advertise-peer-urls", access.local.settings)
         if let urls = given(flag) ?? settings?[flag] { return urls }
-        // A machine may have no member, or only the settings of the store.
-        guard let settings, given("name") == nil, settings["name"] ?? settings["data-dir"] != nil
-        else { return nil }
+        guard let settings, given("name") == nil else { return nil }
         return settings.config.initialAdvertisePeerURLs.map(\.text).joined(separator: ",")
     }
 
@@ -320,10 +321,16 @@ struct RestoreCommand {
         ]
         if plan.bump > 0 { words.append("--mark-compacted") }
         let needsName = given("name") ?? given("initial-advertise-peer-urls") != nil
-        let needsDirectory =
-            given("data-dir") != nil && (needsName || !access.local.hasOwnDirectory)
-        let repeated =
-            ["wal-dir", "skip-hash-check", "skip-checksums"] + (needsDirectory ? ["data-dir"] : [])
+        let knowsDirectory = !needsName && access.local.hasOwnDirectory
+        var note = ""
+        for flag in knowsDirectory ? ["wal-dir"] : ["data-dir", "wal-dir"] {
+            guard let path = given(flag) else { continue }
+            // A path such as /data/etcd1 would be wrong for the others. An empty one is rejected.
+            let isIndividual = path.contains(cluster.local.name) || path.contains(where: \.isNumber)
+            words += ["--\(flag)", isIndividual ? "" : path]
+            note += "Give each its own --\(flag). "
+        }
+        let repeated = ["skip-hash-check", "skip-checksums"]
         let flags =
             Self.command.flags.filter { repeated.contains($0.name) }
             + ProgramCommand.memberRestoreOptions + StoreAccess.flags
@@ -339,7 +346,7 @@ struct RestoreCommand {
         let which = needsName ? "the command with their name" : "this command"
         return [
             "The other members (\(others.joined(separator: ", "))) need \(which), once. "
-                + (needsDirectory ? "Give each its own --data-dir. " : "")
+                + note
                 + "Then start all members."
         ] + commands.map { "  " + $0.map { Bytes($0).shellText }.joined(separator: " ") }
     }
