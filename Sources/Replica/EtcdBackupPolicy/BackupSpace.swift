@@ -127,7 +127,7 @@ struct RoomSearch: Sendable {
         // The member's own use explains the backups and segments of two intervals, and the growth
         // of the database, which counts once for itself and twice in the reserve.
         let growth = max(0, backupBytes - newest.backup.file.size)
-        let writes = 2 * newest.segmentBytes + pendingBytes + 3 * growth
+        let writes = backups.suffix(2).reduce(pendingBytes + 3 * growth) { $0 + $1.segmentBytes }
         if earlier.bytes + missingBytes <= writes + 2 * backupBytes,
             hasOwnBackup || spareBytes == nil || missingBytes <= writes
         {

@@ -73,6 +73,9 @@ package final class BackupDisk {
                 retention: .newest(Self.retention)),
             metrics: metrics, archive: status, random: RandomSource(seed: 1), clock: clock,
             logger: log.logger, slot: { (0, 1) }, suspects: { [] })
+        // Each backup is due at the beginning of a step.
+        let rest = Self.hour - clock.now().wall.unixNanoseconds % Self.hour
+        clock.advance(milliseconds: UInt64(rest) / 1_000_000)
         guard let status else { return }
         status.buffer.restart(after: 1, rules: .init(), now: clock.monotonic())
         archiveProcedure = ArchiveProcedure(
