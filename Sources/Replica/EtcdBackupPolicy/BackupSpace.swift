@@ -108,7 +108,8 @@ struct RoomSearch: Sendable {
 
     /// How many backups of the present size the store can keep, with their segments.
     var capacity: Int {
-        let segments = backups.reduce(0) { $0 + $1.segmentBytes } / max(1, backups.count - 1)
+        // The median, because a single bulk load says nothing about later intervals.
+        let segments = backups.map(\.segmentBytes).sorted().dropLast(backups.count / 2).last ?? 0
         return max(0, sizes.reduce(-missingBytes, +) / (backupBytes + segments))
     }
 
