@@ -126,7 +126,8 @@ def test_files(files, member):
         (f"checking .*: {AMOUNT}", 30, "check", "--data-dir", data),
         (f"checking .*: {AMOUNT}", 30, "snapshot", "status", database),
         (f"restoring .*: {AMOUNT}", 30, "snapshot", "restore", backup, "--data-dir", files / "restored"),
-        (f"restoring .*: {AMOUNT}", 300, "snapshot", "restore", f"file://{backup}", "--data-dir", files / "fetched"),
+        (f"restoring .*: {AMOUNT}", 300, "snapshot", "restore", f"file://{backup}", "--data-dir", files / "fetched",
+         "--name", member.name),
         (f"checking etcd-.*: {AMOUNT}", 500, "snapshot", "list", f"file://{files}", "--check"),
         ("copying .*: ", 30, "ctl", "backup", "--data-dir", data, "--backup-dir", files / "copy", "--with-v3"),
     ]

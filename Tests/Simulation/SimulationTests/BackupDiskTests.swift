@@ -51,7 +51,9 @@ import Testing
 
     @Test("A neighbour between two backups costs none", arguments: [0, 4 << 20])
     func neighbourBetweenBackups(leftBytes: Int) throws {
-        let disk = try roomyDisk(writtenBytes: 300, hours: 2)
+        let disk = try roomyDisk(writtenBytes: 300)
+        // The first step of an hour makes its backup.
+        try disk.step()
         disk.neighbourBytes = disk.spareBytes - leftBytes
         for _ in 0..<3 { try disk.step() }
         #expect(disk.earlyDeletions == 0)
