@@ -151,15 +151,15 @@ def test_files(files, member):
 
 
 @pytest.mark.long
-def test_s3(files, s3):
+def test_s3(member, files, s3):
     address, environment = s3
     urllib.request.urlopen(urllib.request.Request(f"{address}/{BUCKET}", method="PUT"))
     urllib.request.urlopen(urllib.request.Request(
         f"{address}/{BUCKET}/copy.db", (files / "backup.db").read_bytes(),
         {"Content-Type": "application/octet-stream"}, method="PUT"))
     restore = Terminal(
-        "snapshot", "restore", f"s3://{BUCKET}/copy.db", "--data-dir", files / "from-s3", before=slowly(400),
-        **environment)
+        "snapshot", "restore", f"s3://{BUCKET}/copy.db", "--data-dir", files / "from-s3", "--name", member.name,
+        before=slowly(400), **environment)
     assert "B/s" not in restore.wait_for(f"restoring copy.db: {AMOUNT}").finish()
 
 

@@ -112,6 +112,10 @@ class Machine:
     def pid(self):
         return debian_root.SystemdUnit(self.root, "etcd-swift").pid()
 
+    def start_after_all_have_stopped(self):
+        """The machines share their cgroups, and only the last one to stop knows that it has deleted the service's."""
+        self.do("restore-start-all", first=self.adapted("mkdir -p /sys/fs/cgroup/system.slice/etcd-swift.service"))
+
     def pull_the_plug(self):
         """Kills the member, and keeps systemd from restarting it."""
         self.shell(f"kill -9 {self.pid()}; systemctl stop etcd-swift")

@@ -95,8 +95,7 @@ class Life:
                 harness.run(["cp", "-an", *first.file(STORE).glob(f"*-{line}*"), each.file(STORE)])
                 each.shell(command)
         for each in self.members:
-            # The machines share their cgroups, and only the last one to stop knows that it has deleted this one.
-            each.do("restore-start-all", first=each.adapted("mkdir -p /sys/fs/cgroup/system.slice/etcd-swift.service"))
+            each.start_after_all_have_stopped()
         assert_cluster_recovered(self.members, writes)
         first.do("restore-check")
         first.ask("etcdctl del --prefix writer/")

@@ -293,8 +293,9 @@ def test_back_up_and_restore(machines):
         machine.do("restore-stop-all")
     # etcd's form makes a cluster of one on each machine, which the manual's check must notice.
     for machine in machines:
-        machine.shell(f"""rm -r {DATA}/*; etcd-swift snapshot restore backup.db --data-dir {DATA}
-            systemctl start etcd-swift""")
+        machine.shell(f"rm -r {DATA}/*; etcd-swift snapshot restore backup.db --data-dir {DATA}")
+        machine.start_after_all_have_stopped()
+        harness.eventually(lambda: machine.attempt("systemctl is-active etcd-swift").returncode == 0, 60, "a member")
     split = machines[0].attempt(machines[0].environment + BLOCKS["restore-check"])
     assert split.returncode == 1 and "WRONG NUMBER" in split.stdout, split
     for machine in machines:
@@ -304,7 +305,7 @@ def test_back_up_and_restore(machines):
     for machine in machines[1:]:
         machine.shell(command)
     for machine in machines:
-        machine.do("restore-start-all")
+        machine.start_after_all_have_stopped()
     assert_cluster_recovered(machines, writes)
     assert f'"Count" : {len(before)}\n' in machines[0].do("restore-check")
     for machine in machines:
