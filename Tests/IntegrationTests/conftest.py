@@ -14,6 +14,10 @@ import pytest
 
 import harness
 import skips
+from small_disk import SmallDisk
+
+# The failed assertions of these modules show their values, as those of tests do.
+pytest.register_assert_rewrite("auth_tools", "backup_tools", "package_tools")
 
 REPEATED_TIMEOUT_SECONDS = 60
 # One in this many tests runs with harness.MANY_THREADS.
@@ -198,6 +202,17 @@ def closing():
             thing.wait()
         else:
             thing.close()
+
+
+@pytest.fixture
+def disk(tmp_path):
+    small = SmallDisk(str(tmp_path))
+    try:
+        if not small.usable:
+            pytest.skip("needs mount namespaces (root, or user namespaces)")
+        yield small
+    finally:
+        small.close()
 
 
 @pytest.fixture(scope="session")

@@ -7,8 +7,8 @@ import pytest
 
 import harness
 from corruption import FilledCluster, fill
+from joining import isolated
 from recovery import assert_recovered
-from test_join import isolated
 from v3_reference import ETCD35, HAVE35, WHY35
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd lets a copy take part")

@@ -12,6 +12,7 @@ import pytest
 import harness
 import rawhttp
 from corruption import FilledCluster, fill
+from joining import Joins, Newcomer, assert_joined, isolated, votes
 from recovery import assert_recovered
 from releases import GO, Writes, agree
 from tls_certs import CA
@@ -27,20 +28,6 @@ BEGINNINGS = ("joining a running cluster", "restarting local member")
 ROOT = ("root", "secret")
 
 
-class Joins:
-    """The flags of a member that knows nothing but client URLs of the cluster."""
-
-    urls = ()
-
-    def standard_flags(self):
-        words = super().standard_flags()
-        return words[:words.index("--initial-cluster")] + ["--join", ",".join(self.urls)]
-
-
-class Newcomer(Joins, harness.Member):
-    pass
-
-
 class SecureNewcomer(Joins, SecureMember):
     pass
 
@@ -52,29 +39,9 @@ class UnderLoad(Writes):
 
 
 @pytest.fixture
-def newcomer(closing):
-    """Returns a function (cluster, name, *flags) that creates a member with --join, without starting it."""
-    def make(cluster, name, *flags, **arguments):
-        member = closing(Newcomer(name, flags=flags, **arguments))
-        member.urls = [other.client for other in cluster.members]
-        return member
-    return make
-
-
-@pytest.fixture
 def three():
     with FilledCluster(3) as cluster:
         yield cluster
-
-
-def votes(member):
-    """Returns whether the member is a ready voter. /readyz fails on a learner."""
-    return member.request("GET", "/readyz").status == 200
-
-
-def assert_joined(cluster, *newcomers, **options):
-    """Asserts that the cluster consists of its running members and the newcomers, and that all have recovered."""
-    assert_recovered([*newcomers, *cluster.alive()], cluster.keys, **options)
 
 
 def names(member):
@@ -283,19 +250,6 @@ def elsewhere():
 
 def ids(member):
     return sorted(m["id"] for m in member.members())
-
-
-def isolated(member, *blocked):
-    """Only this member cannot connect to the URLs, as behind a firewall: it runs in a group whose
-    packets to their ports are rejected. Returns the command that removes the rule."""
-    group = harness.address_of(member.client)[1]
-    ports = ", ".join(str(harness.address_of(url)[1]) for url in blocked)
-    rules = (f"table ip join{group} {{ chain out {{ type filter hook output priority 0; "
-             f"meta skgid {group} ip daddr 127.0.0.1 tcp dport {{ {ports} }} reject with tcp reset; }}; }}")
-    if not shutil.which("nft") or harness.run(["nft", rules]).returncode != 0:
-        pytest.skip("needs nft, and the permission to use it")
-    member.wrapper = ["setpriv", f"--regid={group}", "--clear-groups", "--pdeathsig=keep"]
-    return ["nft", "delete", "table", "ip", f"join{group}"]
 
 
 @pytest.mark.parametrize("program", ["ours", "3.5", "3.7"])

@@ -4,7 +4,7 @@ import pytest
 
 import harness
 from corruption import FilledCluster
-from test_join import assert_joined, newcomer, votes  # noqa: F401 (a fixture)
+from joining import assert_joined, votes
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no --join")
 

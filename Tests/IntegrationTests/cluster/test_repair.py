@@ -24,11 +24,11 @@ import examples
 import harness
 import rawhttp
 import releases
+from auth_tools import enable_auth
 from corruption import (LOST_QUORUM, REPAIRED, SECONDS, destroy_database, encoded, fill, flip, has_moved_files,
                         last_entry, move_leader, overwrite_wal_end, paths, put, read, roll_back, save, wait_for_log)
 from notify_socket import NotifySocket
 from recovery import assert_recovered
-from v3_client import Client, done
 
 CHANCE = random.Random(harness.SEED)
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd repairs nothing")
@@ -109,13 +109,6 @@ class Load:
         self.ended.set()
         for thread in self.threads:
             thread.join()
-
-
-def enable_auth(member):
-    with Client(member.client) as client:
-        done(client.call("UserAdd", name="root", password="secret"))
-        done(client.call("UserGrantRole", user="root", role="root"))
-        done(client.call("AuthEnable"))
 
 
 def corrupt(cluster, member, kind, is_running):
@@ -468,24 +461,6 @@ def test_authentication_without_join_credentials(closing):
     flip(member, "wal", "damaged-record")
     wait_for_log(member.start(), "could not rejoin under a new ID")
     assert paths(member, "wal") and paths(member, "database")[0].exists()
-
-
-@pytest.fixture
-def from_etcd(closing, start, reference, tmp_path):
-    """Returns a stopped cluster that etcd has run since a restore. A value has changed in the database of the
-    first member, where no checksum covers it."""
-    source = start(binary=reference)
-    keys = fill(source, 5)
-    releases.save(source, tmp_path / "backup")
-    cluster = closing(harness.Cluster(binaries=[reference] * 3))
-    for member in cluster.members:
-        assert releases.GO[0].restore(tmp_path / "backup", member)[0] == 0
-    cluster.start()
-    for member in cluster.members:
-        member.terminate()
-        member.binary, member.flags = harness.OURS, ["--compare-interval=300ms"]
-    flip(cluster.members[0], "database", "value-3-")
-    return cluster, keys
 
 
 def test_outvoted_member(from_etcd):

@@ -20,12 +20,11 @@ import pytest
 import harness
 import rawhttp
 import releases
+from auth_tools import enable_auth
 from corruption import SECONDS, destroy_database, fill, flip, paths, restore, roll_back, save
+from joining import isolated
 from notify_socket import NotifySocket
 from recovery import assert_recovered
-from test_full_disk import disk  # noqa: F401
-from test_join import isolated
-from test_repair import enable_auth, from_etcd  # noqa: F401
 from tls_certs import CA
 from tls_member import SecureMember, tls_flags
 from v3_client import credentials

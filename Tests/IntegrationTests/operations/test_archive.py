@@ -1,7 +1,6 @@
 """Point-in-time recovery with real processes. ArchiveTests and the simulator cover the faults of the store."""
 
 import contextlib
-import datetime
 import gzip
 import shlex
 import shutil
@@ -12,39 +11,14 @@ import pytest
 
 import examples
 import harness
+from backup_tools import (archiving, assert_restored, await_archive, configuration, content, exact_moment, listed,
+                          metric, new_key, put, restore, restored)
+from diagnosis import diagnose
 from harness import eventually
-from test_backup import assert_restored, content, listed, metric, restored
-from test_backup_drill import configuration, new_key, restore
-from test_backup_safety import put
-from test_diagnose import diagnose
 from v3_client import Client
 from v3_reference import ETCD34, ETCDUTL35, HAVE34, HAVE35, WHY34, WHY35
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
-
-
-def archiving(url):
-    return ["--backup-url", url, "--backup-archive-interval", "1s"]
-
-
-def await_archive(member):
-    eventually(lambda: metric(member, "archive_lag_seconds") == 0, 40, "an archive without lag")
-
-
-def now():
-    return datetime.datetime.now(datetime.timezone.utc).isoformat()
-
-
-def exact_moment(member, *flags):
-    """Returns a time that selects the current state. The next entry must have an exact time, which it lacks if a busy
-    machine has just stalled the member."""
-    def attempt():
-        moment = now()
-        with Client(member.client) as client:
-            client.grant(600)
-        await_archive(member)
-        return "catching up" not in restore(member, "--dry-run", "--at", moment, *flags).stderr and moment
-    return eventually(attempt, 40, "an entry with an exact time")
 
 
 @contextlib.contextmanager

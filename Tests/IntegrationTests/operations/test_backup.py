@@ -5,8 +5,6 @@ import json
 import random
 import re
 import shutil
-import subprocess
-import sys
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,54 +12,14 @@ from pathlib import Path
 import pytest
 
 import harness
-import rawhttp
-import skips
+from backup_tools import BUCKET, US, assert_restored, content, listed, metric, restored
 from harness import eventually
 from recovery import assert_recovered
 from v3_client import Client
 
-US = harness.OURS
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
-BUCKET = "backups"
 OBJECT_LOCK = b"""<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>
     <Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>"""
-# moto reads hundreds of modules at its start and for its first request, which a busy machine makes very slow.
-STORE_SECONDS = 100
-
-
-def content(member, revision=0):
-    """Returns all keys with their values and revisions, at the given revision or the current one."""
-    with Client(member.client) as client:
-        answer = client.get(b"\0", range_end=b"\0", revision=revision)
-        return {(item.key, item.value, item.mod_revision) for item in answer.kvs}
-
-
-def assert_restored(members, expected):
-    """Asserts that the members have recovered with this content, including its revisions."""
-    assert_recovered(members, {key: value for key, value, _ in expected})
-    for member in members:
-        assert content(member) == expected
-
-
-def metric(member, name):
-    page = member.request("GET", "/metrics").body.decode()
-    return float(re.search(rf"(?m)^etcd_swift_backup_{name} (\S+)$", page)[1])
-
-
-def listed(url, *flags, environment=None):
-    done = harness.run([US, "snapshot", "list", url, *flags], environment=environment)
-    return [line.split(", ") for line in done.stdout.splitlines()], done
-
-
-def restored(closing, url, *flags, environment=None):
-    """Restores a backup, and returns the running member."""
-    member = closing(harness.Member("restored"))
-    done = harness.run(
-        [US, "snapshot", "restore", url, "--data-dir", member.data_dir, "--name", member.name,
-         "--initial-cluster", member.initial_cluster,
-         "--initial-advertise-peer-urls", member.peer, *flags], environment=environment)
-    assert done.returncode == 0, done.stderr
-    return member.start().wait_ready()
 
 
 def write_until(member, check, what):
@@ -205,24 +163,6 @@ def test_corrupted_and_missing_backups(start, tmp_path):
     saved()[-1].unlink()
     eventually(lambda: "an earlier backup is missing" in member.log(), 30, "the report of the loss")
     assert metric(member, "lost_total") >= 2
-
-
-@pytest.fixture
-def s3(closing, tmp_path):
-    """Provides the address of an S3 store, with the environment variables for its clients."""
-    skips.require_modules("moto", "flask", "flask_cors")
-    port = harness.free_port()
-    with open(tmp_path / "moto", "w") as log:
-        store = closing(subprocess.Popen([sys.executable, "-m", "moto.server", "-p", str(port)],
-                                         stdout=log, stderr=log, preexec_fn=harness._die_with_parent))
-    address = f"http://127.0.0.1:{port}"
-
-    def answers():
-        assert store.poll() is None, (tmp_path / "moto").read_text()
-        return rawhttp.request(("127.0.0.1", port), "GET", "/", timeout=STORE_SECONDS).status == 200
-    eventually(answers, STORE_SECONDS, "the S3 store", 0.2)
-    return address, {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret",
-                     "AWS_ENDPOINT_URL": address}
 
 
 def test_s3(s3, start, closing, tmp_path):

@@ -10,9 +10,8 @@ import ssl
 import pytest
 
 import harness
+from backup_tools import Store, await_backups, backing_up, listed, metric
 from harness import eventually
-from test_backup import listed, metric
-from test_backup_safety import Store, await_backups, backing_up
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
 HOST = "store.invalid"

@@ -10,33 +10,14 @@ import pytest
 
 import examples
 import harness
-import skips
+from backup_tools import (US, assert_restored, await_backups, backing_up, configuration, content, listed, metric,
+                          new_key, put, restore)
+from diagnosis import diagnose
 from harness import eventually
-from test_backup import US, assert_restored, content, listed, metric
-from test_backup_safety import await_backups, backing_up, put
-from test_diagnose import diagnose
 from v3_client import Client
 from v3_reference import ETCDUTL35, HAVE35, WHY35
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
-
-
-def new_key(path):
-    """Creates a secret key, and returns its public key."""
-    skips.require_programs("age-keygen")
-    return examples.run("backup-create-key", {"backup.key": path}).split()[-1]
-
-
-def configuration(member):
-    """Writes the member's flags as its configuration file, and returns the environment that names it."""
-    words, path = member.standard_flags() + member.flags, Path(member.directory, "conf")
-    path.write_text("".join(f'ETCD_{flag[2:].upper().replace("-", "_")}="{value}"\n'
-                            for flag, value in zip(words[::2], words[1::2])))
-    return {"ETCD_CONFIG_FILE": str(path)}
-
-
-def restore(member, *words):
-    return harness.run([US, "snapshot", "restore", *words], environment=configuration(member))
 
 
 def backup_of_five_keys(member, url):

@@ -12,13 +12,11 @@ from pathlib import Path
 import pytest
 
 import harness
+from backup_tools import (US, Store, archiving, assert_restored, await_archive, await_backups, backing_up,
+                          configuration, content, exact_moment, listed, metric, new_key, now, put, rejection, restore,
+                          restored)
 from harness import eventually
 from recovery import assert_recovered
-from test_archive import archiving, await_archive, exact_moment, now
-from test_backup import US, assert_restored, content, listed, metric, restored
-from test_backup_drill import configuration, new_key, restore
-from test_backup_safety import Store, await_backups, backing_up, put, rejection, url  # noqa: F401, a fixture
-from test_full_disk import disk  # noqa: F401, a fixture
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
@@ -43,7 +41,7 @@ def await_log(member, text):
     eventually(lambda: text in member.current_log(), 30, text)
 
 
-def test_backups_on_the_data_disk(disk, closing):  # noqa: F811
+def test_backups_on_the_data_disk(disk, closing):
     """The member deletes old backups early, to leave room for a WAL that has yet to grow. It deletes none when a
     neighbour takes more space than they have."""
     disk.remount("size=750m")
@@ -62,7 +60,7 @@ def test_backups_on_the_data_disk(disk, closing):  # noqa: F811
     assert_recovered([member], {})
 
 
-def test_archive_in_a_full_store(disk, closing):  # noqa: F811
+def test_archive_in_a_full_store(disk, closing):
     """BackupDiskTests has the rules. This test runs them on a real disk."""
     member = closing(harness.Member("infra0", flags=[*archiving(f"file://{disk.place}/b"), "--backup-interval", "1s",
                                                      "--backup-retention", "168"]))
@@ -95,7 +93,7 @@ def test_request_without_a_response(start, closing):
     await_log(member, "saved backup")
 
 
-def test_undo_after_the_last_backup(start, url):  # noqa: F811
+def test_undo_after_the_last_backup(start, url):
     member = start(flags=[*archiving(url), *RARELY])
     archived(member, 20)
     moment = exact_moment(member)
@@ -109,7 +107,7 @@ def test_undo_after_the_last_backup(start, url):  # noqa: F811
     assert "needs the moment" in harness.run(undo).stderr and len(content(member)) == 20
 
 
-def test_restore_beside_a_quorum(closing, url):  # noqa: F811
+def test_restore_beside_a_quorum(closing, url):
     cluster = closing(harness.Cluster(3, flags=backing_up(url, "0"))).start()
     down = cluster.followers()[0]
     others = [member for member in cluster.members if member is not down]
@@ -145,7 +143,7 @@ def test_restore_beside_a_quorum(closing, url):  # noqa: F811
 
 
 @pytest.mark.parametrize("how", ["recover", "--force-new-cluster"])
-def test_survivor_behind_the_archive(start, url, tmp_path, how):  # noqa: F811
+def test_survivor_behind_the_archive(start, url, tmp_path, how):
     member = start(flags=[*archiving(url), *RARELY])
     archived(member, 2)
     member.pause()
@@ -170,7 +168,7 @@ def test_survivor_behind_the_archive(start, url, tmp_path, how):  # noqa: F811
     assert_recovered([member], {"key9": "value"})
 
 
-def test_missing_segments(start, url, tmp_path):  # noqa: F811
+def test_missing_segments(start, url, tmp_path):
     member = start(flags=[*archiving(url), *RARELY])
     moments = [archived(member, 1) for _ in range(3)]
     member.terminate()
@@ -194,7 +192,7 @@ def test_check_without_backups(closing, tmp_path):
         assert checked.returncode == 1 and "there are no backups" in checked.stderr
 
 
-def test_drill_ignores_the_backups_of_staging(start, closing, url, tmp_path):  # noqa: F811
+def test_drill_ignores_the_backups_of_staging(start, closing, url, tmp_path):
     production = start(flags=["--backup-url", url, *RARELY])
     await_log(production, "saved backup")
     (own,) = tmp_path.glob("backups/*.db")
@@ -214,7 +212,7 @@ def test_drill_ignores_the_backups_of_staging(start, closing, url, tmp_path):  #
     assert "but this cluster is" in restore(production, "--move-aside").stderr
 
 
-def test_alarms_of_former_members(start, closing, url):  # noqa: F811
+def test_alarms_of_former_members(start, closing, url):
     member = start(flags=archiving(url))
     archived(member, 2)
     expected = content(member)
@@ -228,7 +226,7 @@ def test_alarms_of_former_members(start, closing, url):  # noqa: F811
     assert_restored([copy], expected)
 
 
-def test_plaintext_in_an_encrypted_store(start, url, tmp_path):  # noqa: F811
+def test_plaintext_in_an_encrypted_store(start, url, tmp_path):
     key = f"--identity-file={tmp_path}/key"
     member = start(flags=[*archiving(url), *RARELY, "--backup-recipients", new_key(tmp_path / "key")])
     archived(member, 1)
@@ -247,7 +245,7 @@ def test_plaintext_in_an_encrypted_store(start, url, tmp_path):  # noqa: F811
     assert ".db is not encrypted" in restore(member, "--move-aside").stderr
 
 
-def test_learner_says_why_it_makes_no_backup(start, closing, url):  # noqa: F811
+def test_learner_says_why_it_makes_no_backup(start, closing, url):
     voter, learner = start(), closing(harness.Member("learner", flags=backing_up(url)))
     with Client(voter.client) as client:
         done(client.call("MemberAdd", peerURLs=[learner.peer], isLearner=True))

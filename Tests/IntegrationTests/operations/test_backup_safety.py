@@ -1,61 +1,29 @@
 """A member never deletes good backups, despite other backup lines with the same IDs, a running copy, a full disk or a
 failing S3 store. `restore` does not guess, and `diagnose` names each fault."""
 
-import http.server
 import os
 import random
 import re
 import shutil
-import threading
-import urllib.parse
 from pathlib import Path
 
 import pytest
 
 import examples
 import harness
+from backup_tools import (US, Store, assert_restored, await_backups, backing_up, content, listed, metric, put,
+                          rejection, restored)
+from diagnosis import diagnose
 from harness import eventually
 from recovery import assert_recovered
-from test_backup import US, assert_restored, content, listed, metric, restored
-from test_diagnose import diagnose
-from test_full_disk import disk  # noqa: F401, a fixture
 from v3_client import Client
 from v3_reference import ETCDUTL35, HAVE35, WHY35
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
 
 
-def backing_up(url, retention="2"):
-    return ["--backup-url", url, "--backup-interval", "1s", "--backup-retention", retention]
-
-
-def put(member, count, value="value"):
-    with Client(member.client) as client:
-        for number in range(count):
-            client.put(f"key{number}", value)
-
-
-def await_backups(count, *members):
-    """Waits until these members have saved the given number of further backups."""
-    def saved():
-        return sum(member.log().count('"saved backup"') for member in members)
-    before = saved()
-    eventually(lambda: saved() >= before + count, 40, f"{count} more backups")
-
-
 def names(url):
     return {row[0] for row in listed(url)[0]}
-
-
-def rejection(url, tmp_path, *flags):
-    done = harness.run([US, "snapshot", "restore", url, "--data-dir", str(tmp_path / "new"), *flags])
-    assert done.returncode != 0 and not (tmp_path / "new").exists(), done
-    return done.stderr
-
-
-@pytest.fixture
-def url(tmp_path):
-    return f"file://{tmp_path}/backups"
 
 
 def test_empty_start(start, closing, url, tmp_path):
@@ -255,7 +223,7 @@ def test_one_backup_line_for_a_cluster(closing, url):
     assert_recovered([joined], {})
 
 
-def test_full_disk(disk, closing):  # noqa: F811
+def test_full_disk(disk, closing):
     """To make room, the member deletes incomplete files and then the oldest backups, but never the last two."""
     member = closing(harness.Member("infra0", flags=backing_up(f"file://{disk.place}/b", "100")))
     member.wrapper = disk.wrapper()
@@ -282,62 +250,6 @@ def test_full_disk(disk, closing):  # noqa: F811
     os.rename(disk.filler, place / f".{max(kept).name}.1.part")
     await_backups(1, member)
     assert kept <= set(place.glob("*.db"))
-
-
-class Store(http.server.ThreadingHTTPServer):
-    """An S3 store with one bucket, and the fault that `fault` names."""
-
-    daemon_threads = True
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        protocol_version = "HTTP/1.1"
-
-        def response(self, body):
-            name = urllib.parse.urlsplit(self.path).path.partition("/bucket")[2].lstrip("/")
-            return self.server.respond(self.command, name, body, self.headers["Range"])
-
-        def handle_request(self):
-            status, body = self.response(self.rfile.read(int(self.headers.get("Content-Length", 0))))
-            self.send_response(status)
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            self.wfile.write(body)
-
-        do_GET = do_PUT = do_DELETE = handle_request
-
-        def log_message(self, *_):
-            pass
-
-    def __init__(self):
-        super().__init__(("127.0.0.1", harness.free_port()), self.Handler)
-        self.files, self.fault, self.released = {}, None, threading.Event()
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def respond(self, method, name, body, part):
-        if self.fault == "hangs":
-            self.released.wait()
-        if method == "PUT":
-            if self.fault == "full" and len(self.files) >= 4:
-                return 507, b"<Error><Code>XMinioStorageFull</Code></Error>"
-            self.files[name] = body[:-512] if self.fault == "truncates files" else body
-        elif method == "DELETE":
-            if self.fault == "truncates files":
-                return 403, b""
-            self.files.pop(name, None)
-        elif name:
-            first, last = map(int, re.findall(r"\d+", part))
-            return (206, self.files[name][first:last + 1]) if name in self.files else (404, b"")
-        else:
-            items = [f"<Contents><Key>{key}</Key><Size>{len(data)}</Size></Contents>"
-                     for key, data in sorted(self.files.items())]
-            text = items[0] if self.fault == "truncates lists" else "".join(items) + "</ListBucketResult>"
-            return 200, f"<ListBucketResult>{text}".encode()
-        return 200, b""
-
-    def close(self):
-        self.released.set()
-        self.shutdown()
-        self.server_close()
 
 
 @pytest.mark.parametrize("fault", ["truncates files", "truncates lists", "hangs", "full"])

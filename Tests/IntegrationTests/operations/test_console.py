@@ -8,8 +8,8 @@ import re
 import pytest
 
 import harness
-from console_tools import b64, browser, log_in, member, put, replace_text, save, visit  # noqa: F401
-from fault_tools import OF_LOAD
+from console_tools import b64, log_in, put, replace_text, save
+from diagnosis import OF_LOAD
 from headless import Page
 
 PAGE = harness.ROOT / "Sources/APIs/EtcdConsole/Page"

@@ -6,7 +6,7 @@ import json
 import pytest
 
 import harness
-from console_tools import b64, browser, member, put, replace_text, save, visit  # noqa: F401
+from console_tools import b64, put, replace_text, save
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no console")
 

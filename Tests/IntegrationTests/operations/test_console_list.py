@@ -5,7 +5,7 @@ import json
 import pytest
 
 import harness
-from console_tools import b64, browser, log_in, member, put, visit  # noqa: F401
+from console_tools import b64, log_in, put
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no console")
 

@@ -8,8 +8,7 @@ import shutil
 import pytest
 
 import harness
-from console_tools import (  # noqa: F401
-    b64, browser, enable_users, log_in, member, put, replace_text, save, visit)
+from console_tools import b64, enable_users, log_in, put, replace_text, save
 from headless import Browser, Page
 from tls_certs import Pair
 from tls_member import SecureMember, curl

@@ -21,16 +21,11 @@ import rawhttp
 import tls_certs
 import tls_member
 import v3_reference
-from fault_tools import CHEAP_PASSWORDS, OF_LOAD, strace
+from diagnosis import OF_LOAD, diagnose
+from fault_tools import CHEAP_PASSWORDS, strace
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no such command")
-
-
-def diagnose(*words, ignored=OF_LOAD):
-    """Returns the findings by name."""
-    return {finding["name"]: finding for finding in diagnosis.report(*words)["findings"]
-            if finding["name"] not in ignored}
 
 
 def enable_auth(member):

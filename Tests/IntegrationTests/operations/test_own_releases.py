@@ -7,8 +7,8 @@ import pytest
 
 import harness
 import recorded_data
+from backup_tools import listed, restored
 from recovery import assert_recovered
-from test_backup import listed, restored
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
 RELEASES = sorted((pathlib.Path(__file__).parents[1] / "testdata/own").glob("*.zip"))

@@ -16,9 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import harness
+from backup_tools import BUCKET
 from fault_tools import strace
 from harness import eventually
-from test_backup import BUCKET, s3  # noqa: F401, a fixture
 from v3_client import Client
 
 US = harness.OURS

@@ -52,7 +52,8 @@ def test_unlisted_skips_fail(tmp_path, ci, options, summary):
 def test_named_long_test_runs_on_the_program_built_last(tmp_path):
     tests = tmp_path / "Tests/IntegrationTests"
     (tests / "support").mkdir(parents=True)
-    for name in ("conftest.py", "pytest.ini", "support/harness.py", "support/rawhttp.py", "support/skips.py"):
+    for name in ("conftest.py", "pytest.ini", "support/harness.py", "support/rawhttp.py", "support/skips.py",
+                 "support/small_disk.py"):
         shutil.copy(TESTS / name, tests / name)
     (tests / "test_sample.py").write_text(SAMPLE)
 

@@ -7,8 +7,7 @@ import pytest
 
 import debian_mirror
 import harness
-from test_packages import PACKAGE, TOOLS, checksum, require_tools
-from test_release import output
+from package_tools import PACKAGE, TOOLS, checksum, output, require_tools
 
 # The architecture that this machine does not have, by its names for Debian and for RPM.
 OTHER, PROCESSOR = ("amd64", "x86_64") if platform.machine() == "aarch64" else ("arm64", "aarch64")

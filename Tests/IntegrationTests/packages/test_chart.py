@@ -20,11 +20,9 @@ import yaml
 import documents
 import harness
 import kubelet
+from backup_tools import archiving, await_archive, now, restored
 from kubelet import of_kind, pod_of
 from recovery import assert_recovered
-from test_archive import archiving, await_archive, now
-from test_backup import restored
-from test_image import image  # noqa: F401 (a fixture)
 import tls_certs
 import v3_reference
 from v3_client import Client, grpc

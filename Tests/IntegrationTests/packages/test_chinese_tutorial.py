@@ -9,7 +9,7 @@ import pytest
 
 import harness
 import image_engine
-import test_packages
+import package_tools
 import tutorial
 from recovery import assert_recovered
 from remote import Remote
@@ -55,7 +55,7 @@ cat following
 def test_chinese_tutorial(closing, tmp_path, tmp_path_factory):
     if os.geteuid() != 0:
         pytest.skip("needs root")
-    shutil.copy(test_packages.build("tarball", tmp_path_factory), tmp_path)
+    shutil.copy(package_tools.build("tarball", tmp_path_factory), tmp_path)
     (tmp_path / ".curlrc").write_text("silent\n")
     network = closing(image_engine.Network())
     first, second = [closing(Terminal(network, tmp_path, f"terminal{n}")) for n in (1, 2)]

@@ -13,7 +13,7 @@ import pytest
 import documents
 import harness
 import image_engine
-import test_packages
+import package_tools
 from machine import ADDRESSES, BLOCKS, DEBIAN_NAMES, Machine, Writer, assert_cluster_recovered, copy_certificate, only
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="packages are made of our program only")
@@ -136,10 +136,10 @@ def migrate(block):
 
 def upgrade(package, service):
     def action(member):
-        settings = member.file(test_packages.CONF).read_text() if service == "etcd-swift" else None
+        settings = member.file(package_tools.CONF).read_text() if service == "etcd-swift" else None
         shutil.copy(package, member.file("/root"))
         member.do("upgrade")
-        assert settings in (None, member.file(test_packages.CONF).read_text())
+        assert settings in (None, member.file(package_tools.CONF).read_text())
     return action
 
 
@@ -181,8 +181,8 @@ def purge(member):
 def test_life_of_a_cluster(closing, tmp_path_factory):
     if os.geteuid() != 0:
         pytest.skip("needs root")
-    deb = test_packages.build("deb", tmp_path_factory)
-    newer, newest = (test_packages.make_newer(deb, tmp_path_factory.mktemp("newer"), version)
+    deb = package_tools.build("deb", tmp_path_factory)
+    newer, newest = (package_tools.make_newer(deb, tmp_path_factory.mktemp("newer"), version)
                      for version in ("9.9.8-1", "9.9.9-1"))
     wire = closing(image_engine.Machines(ADDRESSES))
     *members, client = (closing(Machine(f"infra{number}", wire, deb)) for number in range(4))

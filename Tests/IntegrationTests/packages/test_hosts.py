@@ -15,7 +15,7 @@ import pytest
 
 import debian_root
 import harness
-import test_packages
+import package_tools
 from recovery import assert_recovered
 from remote import Remote
 from tls_certs import CA
@@ -158,7 +158,7 @@ def members(tmp_path_factory, tls):
         for name, (host, kind) in zip(NAMES, HOSTS):
             root = stack.enter_context(busybox_root() if host == "busybox" else debian())
             made.append(stack.enter_context(contextlib.closing(HostMember(
-                name, root, kind, test_packages.build(kind, tmp_path_factory),
+                name, root, kind, package_tools.build(kind, tmp_path_factory),
                 os.path.dirname(tls["ca"])))))
         for member in made[:3]:
             member.begin(made[:3])

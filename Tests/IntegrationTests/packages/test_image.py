@@ -18,8 +18,8 @@ import debian_mirror
 import documents
 import harness
 import image_engine
+from package_tools import checksum
 from recovery import assert_recovered
-from test_packages import build, checksum
 import tls_certs
 import tutorial
 import v3_reference
@@ -62,15 +62,6 @@ STYLES = {
       -e ETCD_INITIAL_CLUSTER_STATE={state} \\
       -v {volume}:/somewhere -e ETCD_DATA_DIR=/somewhere/data --name {name} IMAGE""",
 }
-
-
-@pytest.fixture(scope="module")
-def image(tmp_path_factory):
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
-    made = image_engine.Image(build("image", tmp_path_factory))
-    yield made
-    made.close()
 
 
 @pytest.fixture

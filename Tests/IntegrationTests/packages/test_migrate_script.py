@@ -10,7 +10,7 @@ import pytest
 
 import harness
 import image_engine
-import test_packages
+import package_tools
 from machine import ADDRESSES, BLOCKS, ENVIRONMENT, Machine, Writer, assert_cluster_recovered, copy_certificate, only
 from v3_client import Client, done
 
@@ -84,7 +84,7 @@ def kubeasz(machine, machines):
 
 @pytest.fixture(scope="module")
 def deb(tmp_path_factory):
-    return test_packages.build("deb", tmp_path_factory)
+    return package_tools.build("deb", tmp_path_factory)
 
 
 @pytest.fixture
@@ -262,10 +262,10 @@ def test_refused_last_step_leaves_the_member_running(set_up, before, after, mess
 def test_our_package_beside_a_switched_member(set_up, deb, tmp_path, tmp_path_factory, kind):
     alone = set_up()
     if kind == "deb":
-        shutil.copy(test_packages.make_newer(deb, tmp_path), alone.file("/root"))
+        shutil.copy(package_tools.make_newer(deb, tmp_path), alone.file("/root"))
         upgrade, remove = BLOCKS["upgrade"], "apt-get remove --yes etcd-swift"
     else:
-        shutil.copy(test_packages.build("rpm", tmp_path_factory), alone.file("/root"))
+        shutil.copy(package_tools.build("rpm", tmp_path_factory), alone.file("/root"))
         upgrade, remove = "rpm -U --force --nodeps etcd-swift-*.rpm", "rpm -e etcd-swift"
         alone.shell(f"apt-get purge --yes etcd-swift; {upgrade}")
     before = state(with_keys(alone, DEBIAN))
@@ -284,7 +284,7 @@ def test_our_package_beside_a_switched_member(set_up, deb, tmp_path, tmp_path_fa
 def test_separate_member_without_a_quorum_keeps_running(set_up):
     """Our service is still `activating` then, as it is while it retries for the ports of etcd."""
     alone = with_keys(set_up(), DEBIAN)
-    alone.file(test_packages.CONF).write_text("""ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:3379
+    alone.file(package_tools.CONF).write_text("""ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:3379
 ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:3379
 ETCD_LISTEN_PEER_URLS=http://127.0.0.1:3380
 ETCD_INITIAL_ADVERTISE_PEER_URLS=http://127.0.0.1:3380

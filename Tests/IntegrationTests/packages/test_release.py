@@ -15,17 +15,11 @@ from packageurl import PackageURL
 
 import debian_mirror
 import harness
-from test_packages import LAYOUTS, TOOLS, checksum, require_tools
+from package_tools import LAYOUTS, TOOLS, checksum, output, require_tools
 
 pytestmark = pytest.mark.skipif(not harness.IS_PORTABLE, reason="needs the portable program")
 
 SIGNER = "release@example.org"
-
-
-def output(*words, **options):
-    done = harness.run(words, **options)
-    assert done.returncode == 0, done
-    return done.stdout
 
 
 def shown(key):

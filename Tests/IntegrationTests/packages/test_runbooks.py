@@ -12,15 +12,15 @@ import pytest
 import documents
 import harness
 import image_engine
-import test_packages
+import package_tools
 import tutorial
 from machine import ADDRESSES, BLOCKS, ENVIRONMENT, Machine, assert_cluster_recovered, copy_certificate, only
 
 pytestmark = pytest.mark.skipif(
     harness.TESTING_REFERENCE, reason="packages are made of our program only")
 
-CONF = test_packages.CONF
-DATA = test_packages.DATA
+CONF = package_tools.CONF
+DATA = package_tools.DATA
 INITIAL_MEMBERS = "infra0=10.0.0.1 infra1=10.0.0.2 infra2=10.0.0.3"
 # This quota fills the database quickly. All other settings are those of the manual.
 SMALL_QUOTA = 'ETCD_QUOTA_BACKEND_BYTES="8388608"'
@@ -33,7 +33,7 @@ MAX_WRITES = 150
 
 @pytest.fixture(scope="module")
 def deb(tmp_path_factory):
-    return test_packages.build("deb", tmp_path_factory)
+    return package_tools.build("deb", tmp_path_factory)
 
 
 @pytest.fixture(scope="module")
@@ -123,7 +123,7 @@ def test_one_machine(alone):
 @pytest.mark.long
 def test_without_a_package(alone, tmp_path_factory):
     alone.shell("apt-get purge --yes etcd-swift")
-    shutil.copy(test_packages.build("tarball", tmp_path_factory), alone.file("/root"))
+    shutil.copy(package_tools.build("tarball", tmp_path_factory), alone.file("/root"))
     alone.shell(BLOCKS["unpack"])
     alone.shell(BLOCKS["service"])
     alone.do_alone("install-tarball-check")

@@ -93,7 +93,8 @@ class Tree:
         for name in ("A", "M"):
             self.compile(name, "")
         self.write(".build/debug/etcd-swiftPackageTests.xctest", SWIFT_TESTS)
-        for name in ("conftest.py", "pytest.ini", "support/harness.py", "support/rawhttp.py", "support/skips.py"):
+        for name in ("conftest.py", "pytest.ini", "support/harness.py", "support/rawhttp.py", "support/skips.py",
+                     "support/small_disk.py"):
             self.write(f"Tests/IntegrationTests/{name}", (pathlib.Path(__file__).parents[1] / name).read_text())
         self.write("Tests/IntegrationTests/v2/test_passing.py", PASSING)
 

@@ -7,9 +7,7 @@ import concurrent.futures
 import dataclasses
 import importlib.util
 import json
-import os
 import re
-import subprocess
 import sys
 
 import pytest
@@ -21,6 +19,7 @@ import v2_table_auth as v2
 import v3_compare
 import v3_reference
 import v3_table_auth as v3
+from auth_tools import CHEAP, basic, enable_v3, jwt, make_keys
 from v3_client import Client
 from v3_ctl import Ctl
 from v3_reference import ETCD35, ETCDCTL34
@@ -29,9 +28,6 @@ from v3_twins import Twins, verdict
 pytestmark = pytest.mark.release("3.5")
 need34 = pytest.mark.skipif(not v3_reference.HAVE34, reason=v3_reference.WHY34)
 need35 = pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)
-
-# The hashes are cheap, because these tests authenticate often.
-CHEAP = ["--bcrypt-cost", "4"]
 
 # The requests for which we differ from etcd 3.5.1 on purpose, each with its reason.
 TRANSLATED = "3.5.1 does not translate the refusal of these"
@@ -207,11 +203,6 @@ def test_v3_hostile_names(start):
 
 
 # MARK: v2, request by request
-
-
-def basic(name, password):
-    text = base64.b64encode(f"{name}:{password}".encode()).decode()
-    return [("Authorization", f"Basic {text}")]
 
 
 def header_of(caller):
@@ -497,18 +488,6 @@ def test_python_v2_client(start):
 # MARK: clusters
 
 
-def enable_v3(client):
-    for name in ("root", "u"):
-        assert client.call("UserAdd", name=name, password="p").ok
-    for name in ("root", "r"):
-        assert client.call("RoleAdd", name=name).ok
-    assert client.call("UserGrantRole", user="root", role="root").ok
-    assert client.call("UserGrantRole", user="u", role="r").ok
-    assert client.call("RoleGrantPermission", name="r",
-                       perm={"permType": "READWRITE", "key": "k"}).ok
-    assert client.call("AuthEnable").ok
-
-
 def check_v3(client, token):
     """Checks what one member permits, whichever member has issued the token."""
     mine = (("token", token),)
@@ -622,30 +601,6 @@ def test_new_member_and_restart():
 
 
 # MARK: signed tokens
-
-
-def make_keys(directory, method):
-    """Returns the paths of a private and a public key. The HS methods have only a secret."""
-    secret, public = os.path.join(directory, "key.pem"), os.path.join(directory, "key.pub")
-    if method.startswith("HS"):
-        with open(secret, "w") as file:
-            file.write("a secret of some length that is not guessed")
-        return secret, ""
-    kinds = {"RS": ["genrsa", "-out", secret, "2048"], "PS": ["genrsa", "-out", secret, "2048"],
-             "ES256": ["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", secret],
-             "ES384": ["ecparam", "-name", "secp384r1", "-genkey", "-noout", "-out", secret],
-             "Ed": ["genpkey", "-algorithm", "ed25519", "-out", secret]}
-    words = kinds.get(method) or kinds[method[:2]]
-    subprocess.run(["openssl", *words], check=True, capture_output=True)
-    subprocess.run(["openssl", "pkey", "-in", secret, "-pubout", "-out", public], check=True,
-                   capture_output=True)
-    return secret, public
-
-
-def jwt(method, secret, public):
-    keys = f",priv-key={secret}" if secret else ""
-    return ["--auth-token", f"jwt,sign-method={method}{keys}"
-            + (f",pub-key={public}" if public else "") + ",ttl=10m"]
 
 
 @need35

@@ -15,7 +15,7 @@ import pytest
 import harness
 import rawhttp
 import v3_reference
-from test_auth import CHEAP, basic, enable_v3, jwt, make_keys, need34, need35
+from auth_tools import CHEAP, basic, enable_v3, jwt, make_keys
 from v3_cases import op_put
 from v3_client import Answer, Client, done
 from v3_messages import METHODS, build
@@ -92,7 +92,7 @@ def test_password_that_begins_with_a_combining_mark(guarded):
     assert accepts(client, "v", "\u0301x")
 
 
-@need34
+@pytest.mark.skipif(not v3_reference.HAVE34, reason=v3_reference.WHY34)
 @pytest.mark.release("3.5")
 def test_passwords_beside_etcd_3_4(closing):
     """etcd 3.4 reads only the password of a Raft log entry, and not its hash."""
@@ -493,7 +493,8 @@ def test_enabling_auth_ends_anonymous_reads(start, front):
 
 
 @pytest.mark.parametrize("program", [
-    pytest.param([v3_reference.ETCDCTL35], marks=need35, id="etcd"),
+    pytest.param([v3_reference.ETCDCTL35], id="etcd",
+                 marks=pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)),
     pytest.param([harness.OURS, "ctl"], id="ours")])
 def test_etcdctl_authenticates_again_and_misses_no_event(guarded, closing, tmp_path, program):
     member, client = guarded()

@@ -9,8 +9,8 @@ import threading
 import pytest
 
 import harness
+from auth_tools import CHEAP, enable_v3
 from harness import OURS, Member, eventually, free_port, run
-from test_auth import CHEAP, enable_v3
 from tls_certs import CA
 from tls_member import SecureMember, tls_flags, curl
 from v3_client import Client

@@ -12,7 +12,7 @@ import harness
 import little_memory
 import rawhttp
 import v3_wire
-from test_auth import CHEAP, enable_v3
+from auth_tools import CHEAP, enable_v3
 from v3_client import Client
 from v3_proxy import Proxy
 

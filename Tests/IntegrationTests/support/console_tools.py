@@ -1,14 +1,7 @@
-"""What the tests of the console share. A test file imports the fixtures that it uses, and `browser`."""
+"""What the tests of the console share. Their fixtures are in operations/conftest.py."""
 
 import base64
-import contextlib
 import json
-import shutil
-
-import pytest
-
-import harness
-from headless import Browser, Page
 
 
 def b64(text):
@@ -19,37 +12,6 @@ def put(member, key, value):
     answer = member.gateway("kv/put", key=b64(key), value=b64(value))
     assert answer.status == 200, answer
     return int(answer.json()["header"]["revision"])
-
-
-@pytest.fixture(scope="module")
-def browser():
-    if not shutil.which("chromium"):
-        pytest.skip("needs Debian's package chromium")
-    with contextlib.closing(Browser()) as browser:
-        yield browser
-
-
-@pytest.fixture(scope="module")
-def member():
-    with contextlib.closing(harness.single(flags=["--console", "read-write"])) as member:
-        yield member
-
-
-@pytest.fixture
-def visit(browser):
-    """visit(member, place) opens the console. In the end no page may have had a problem, or have sent
-    a request to another server. List it after `start`, so that pages close before their member stops."""
-    pages = []
-
-    def begin(member, place="", **settings):
-        page = Page(browser, f"{member.client}/console/{place}", **settings)
-        pages.append((member, page))
-        return page
-    yield begin
-    for member, page in pages:
-        page.close()
-        assert page.problems == []
-        assert [url for url in page.requests if not url.startswith(member.client + "/")] == []
 
 
 def log_in(page, name, password):

@@ -11,6 +11,8 @@ SPLIT = {"duplicate-member", "clusters-differ", "members-differ", "contents-diff
 ABSENT = {"member-down", "member-waits", "no-leader"}
 # The findings that say that requests fail. An election during the command can make them true for a moment.
 FAILING = {"read-failed", "write-failed", "unhealthy", "stalled", "peer-handshake"}
+# The findings of diagnose that other tests can make true.
+OF_LOAD = {"slow-disk", "slow-requests", "slow-network"}
 
 
 def report(*words):
@@ -23,6 +25,12 @@ def report(*words):
     assert (found["healthy"] is False) == ("problem" in severities), result
     assert not (found["healthy"] and result.returncode), result
     return found
+
+
+def diagnose(*words, ignored=OF_LOAD):
+    """Returns the findings by name."""
+    return {finding["name"]: finding for finding in report(*words)["findings"]
+            if finding["name"] not in ignored}
 
 
 def contradictions(words, serving, *, has_quorum, agree, is_whole):

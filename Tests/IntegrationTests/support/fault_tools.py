@@ -23,8 +23,6 @@ PASSWORD = "secret"
 CHEAP_PASSWORDS = ["--bcrypt-cost=4"]
 # A client that dials one endpoint after the other exceeds the time of its command.
 TIMEOUTS = ["--dial-timeout=20s", "--command-timeout=10s"]
-# The findings of diagnose that other tests can make true.
-OF_LOAD = {"slow-disk", "slow-requests", "slow-network"}
 
 needs_firewall = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nft"),
                                     reason="needs root and nft")

@@ -13,8 +13,7 @@ sys.path[:0] = [str(folder) for folder in HERE.parents[1].iterdir() if folder.is
 
 import harness  # noqa: E402 (after the path)
 import recorded_data  # noqa: E402
-from test_archive import archiving, await_archive  # noqa: E402
-from test_backup_drill import new_key  # noqa: E402
+from backup_tools import archiving, await_archive, new_key  # noqa: E402
 from v3_client import Client, done  # noqa: E402
 
 
