@@ -20,7 +20,7 @@ from v3_wire import ACK, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RESET, SE
 
 sys.path.insert(0, str(harness.ROOT / "Tests/IntegrationTests/v3"))
 
-from websocket import CLOSE, HANDSHAKE, TEXT  # noqa: E402
+from websocket import CLOSE, HANDSHAKE, TEXT
 
 # The size to which Go's gRPC client grows its flow-control windows.
 WINDOW_BYTES = 16 << 20

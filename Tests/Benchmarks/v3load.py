@@ -14,10 +14,10 @@ import types
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "IntegrationTests/support"))
 
-import harness  # noqa: E402 (the harness of the integration tests)
-import v3_reference  # noqa: E402
-from v3_client import Client  # noqa: E402
-from v3_messages import METHODS, build  # noqa: E402
+import harness
+import v3_reference
+from v3_client import Client
+from v3_messages import METHODS, build
 
 SECONDS = float(os.environ.get("BENCH_SECONDS", "4"))
 REPEATS = int(os.environ.get("BENCH_REPEATS", "1"))

@@ -210,7 +210,8 @@ def test_member_that_catches_up_after_the_migration(closing, newcomer):
         late.terminate()
         late.start()
     assert_recovered(cluster.members, {"old": "2"}, user=("root", "secret"))
-    revisions = {re.search(r"(?m)^etcd_debugging_auth_revision (\d+)", metrics(member))[1] for member in cluster.members}
+    revisions = {re.search(r"(?m)^etcd_debugging_auth_revision (\d+)", metrics(member))[1]
+                 for member in cluster.members}
     assert len(revisions) == 1
 
 

@@ -109,7 +109,8 @@ def changes(binary):
         def send(method, path, expects_500=False, **arguments):
             # The first change waits for a healthy cluster. On a busy machine, etcd also responds
             # with 500 to a change that follows another one closely.
-            attempt = lambda: first.request(method, path, **arguments)
+            def attempt():
+                return first.request(method, path, **arguments)
             answer = attempt() if expects_500 else harness.settled(attempt)
             kept = [(name, value) for name, value in answer.headers
                     if name not in ("Date", "X-Etcd-Cluster-Id", "Content-Length")]

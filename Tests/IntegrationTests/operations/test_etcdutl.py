@@ -14,8 +14,8 @@ FOLDER = pathlib.Path(__file__).resolve().parents[1]
 if __name__ == "__main__":
     sys.path.append(str(FOLDER / "support"))
 
-import harness  # noqa: E402 (after the path)
-import recorded_data  # noqa: E402
+import harness
+import recorded_data
 
 DATA = FOLDER / "testdata/releases/3.7.1"
 RECORD = DATA / "etcdutl.json"

@@ -234,9 +234,9 @@ def test_counters_count_the_load(start):
             assert client.call("Put", key=b"put", value=b"x" * n).ok
         for _ in range(5):
             assert client.call("Range", key=b"put").ok
-        for n in range(3):
+        for _ in range(3):
             assert client.call("DeleteRange", key=b"none").ok
-        for n in range(4):
+        for _ in range(4):
             assert client.call("Txn", success=[
                 {"request_put": {"key": b"t", "value": b"1"}},
                 {"request_range": {"key": b"t"}}]).ok

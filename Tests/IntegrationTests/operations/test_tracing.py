@@ -9,10 +9,10 @@ import sys
 if __name__ == "__main__":
     sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "support"))
 
-import harness  # noqa: E402 (after the path)
-import recordings  # noqa: E402
-from trace_collector import KINDS, Collector, values  # noqa: E402
-from v3_client import Client, done  # noqa: E402
+import harness
+import recordings
+from trace_collector import KINDS, Collector, values
+from v3_client import Client, done
 
 RECORD = recordings.FOLDER / "3.7.1/traces.json"
 FLAGS = ["--enable-distributed-tracing", "--distributed-tracing-instance-id=i1",

@@ -181,9 +181,9 @@ def test_notes_explain_pods_that_wait_for_the_hook():
 
 def test_clusters_of_one_release_share_nothing(tmp_path):
     names = {"etcd": [], "meta": [], "second": ["nameOverride=locks"], "third": ["fullnameOverride=" + "a" * 52]}
-    objects = render(chart=parent_chart(tmp_path, *names), *(
-        f"{alias}.{value}" for alias in names
-        for value in [*names[alias], *EVERYTHING, *MONITORING, "tls.peerSecret="]))
+    objects = render(*(f"{alias}.{value}" for alias in names
+                       for value in [*names[alias], *EVERYTHING, *MONITORING, "tls.peerSecret="]),
+                     chart=parent_chart(tmp_path, *names))
     clusters = {name: [item for item in objects if item["metadata"]["name"].startswith(name)]
                 for name in ("shop-etcd", "shop-meta", "shop-locks", "a" * 52)}
     # `helm template` accepts the name of a release twice.

@@ -103,7 +103,8 @@ class Life:
 
 
 def backup_line(member):
-    return re.search(r"(?m)^line\W+(\w+)", member.shell(member.adapted("cat /var/lib/etcd-swift/member/backup-line")))[1]
+    text = member.shell(member.adapted("cat /var/lib/etcd-swift/member/backup-line"))
+    return re.search(r"(?m)^line\W+(\w+)", text)[1]
 
 
 def drill(member):

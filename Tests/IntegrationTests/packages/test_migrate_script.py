@@ -36,7 +36,7 @@ User=etcd
 ExecStart=/bin/bash -c "GOMAXPROCS=$(nproc) /usr/bin/etcd --name=\"${ETCD_NAME}\" --data-dir=\"${ETCD_DATA_DIR}\" --listen-client-urls=\"${ETCD_LISTEN_CLIENT_URLS}\""
 Restart=on-failure
 LimitNOFILE=65536
-"""}
+"""}  # noqa: E501 (the line of the real unit)
 # This unit has Windows line endings, reaches etcd through a link, and does not wait until the member is ready.
 HAND_WRITTEN = {UNIT: r"""[Service]
 User=etcd
@@ -231,7 +231,8 @@ def test_interrupted_last_step(set_up, layout):
         interruptions += 1
         alone.reboot()
         wait_for_health(alone)
-        running = [name for name in ("etcd", "etcd-swift") if alone.attempt(f"systemctl is-active {name}").returncode == 0]
+        running = [name for name in ("etcd", "etcd-swift")
+                   if alone.attempt(f"systemctl is-active {name}").returncode == 0]
         assert len(running) == 1 and state(alone, running[0]).split("\n", 2)[2].count("old") == keys.count("old")
     assert interruptions >= 5
     assert state(alone, "etcd-swift") == f"etcd-swift\n{OURS}\n{keys}"
@@ -244,7 +245,8 @@ def test_interrupted_last_step(set_up, layout):
      mkdir {UNIT}.d; echo -e '[Service]\\nEnvironment=ETCD_DATA_DIR=/data/etcd' > {UNIT}.d/data.conf""", ":",
      "can neither stay nor move"),
     (":", "mkdir /var/lib/etcd-swift/member", "/var/lib/etcd-swift is not empty"),
-    (":", """echo -e '[Unit]\\nRequires=etcd.service\\n[Service]\\nExecStart=/bin/sleep 1d' > /etc/systemd/system/app.service
+    (":", """echo -e '[Unit]\\nRequires=etcd.service\\n[Service]\\nExecStart=/bin/sleep 1d' \
+     > /etc/systemd/system/app.service
      systemctl start app""", "would stop for good with etcd: app.service"),
 ], ids=["volume of etcd's package", "second mount", "earlier member", "dependent service"])
 def test_refused_last_step_leaves_the_member_running(set_up, before, after, message):
@@ -442,7 +444,8 @@ def test_learner(closing, migrate):
     cluster = closing(harness.Cluster(1)).start()
     voter, learner = cluster.members[0], closing(harness.Member("learner"))
     with Client(voter.client) as client:
-        harness.eventually(lambda: client.call("MemberAdd", peerURLs=[learner.peer], isLearner=True).ok, 60, "a learner")
+        harness.eventually(lambda: client.call("MemberAdd", peerURLs=[learner.peer], isLearner=True).ok,
+                           60, "a learner")
     learner.initial_cluster, learner.state = f"{voter.name}={voter.peer},learner={learner.peer}", "existing"
     learner.start()
     harness.eventually(lambda: "ready to serve" in learner.log(), 60, "the learner's startup")

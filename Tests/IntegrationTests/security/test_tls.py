@@ -258,8 +258,9 @@ def test_invalid_settings_fail_the_startup(world, tmp_path):
                     words += [f"--listen-{name}-urls", url]
                     if name == "client":
                         words += ["--advertise-client-urls", url]
+            wanted = text.format(p=port)
 
-            def attempt(words=words, directory=directory, wanted=text.format(p=port)):
+            def attempt(words=words, directory=directory, wanted=wanted):
                 done = subprocess.run(words, cwd=directory, capture_output=True, text=True,
                                       timeout=30)
                 return done.returncode == 1 and wanted in done.stdout + done.stderr or done

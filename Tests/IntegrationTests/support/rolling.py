@@ -58,7 +58,7 @@ class Etcdctl:
                 watch.stdin.write(f"watch --rev={revision + 1} {key}\n")
                 watch.stdin.flush()
         with Client(cluster.members[0].client) as client:
-            for number in range(share.leases):
+            for _ in range(share.leases):
                 lease = client.call("LeaseGrant", TTL=LEASE_SECONDS).ID
                 client.put(f"lease/{lease}", "etcdctl", lease=lease)
                 self.start("lease", "keep-alive", f"{lease:x}", take=self.renewed)

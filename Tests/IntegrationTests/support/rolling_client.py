@@ -15,7 +15,7 @@ import threading
 import time
 
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
-import grpc  # noqa: E402 (after its settings)
+import grpc  # after its settings
 
 random.seed(os.environ.get("ETCD_SWIFT_SEED", "1"))
 

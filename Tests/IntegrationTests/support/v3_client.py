@@ -12,10 +12,10 @@ import urllib.parse
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
-import grpc  # noqa: E402 (after its settings)
+import grpc  # after its settings
 
-import v3_messages  # noqa: E402
-from v3_messages import METHODS, build  # noqa: E402
+import v3_messages
+from v3_messages import METHODS, build
 
 SECONDS = 20.0
 OPTIONS = [

@@ -70,7 +70,9 @@ class Stream:
 class Connection:
     """One connection. Frames are read into streams as they come; windows are kept open."""
 
-    def __init__(self, address, timeout=15.0, preface=PREFACE + settings(window=WIDE_WINDOW)):
+    WIDE_PREFACE = PREFACE + settings(window=WIDE_WINDOW)
+
+    def __init__(self, address, timeout=15.0, preface=WIDE_PREFACE):
         self.socket = socket.create_connection(address, timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.timeout = timeout

@@ -15,15 +15,15 @@ FOLDER = pathlib.Path(__file__).resolve().parents[1]
 if __name__ == "__main__":
     sys.path.append(str(FOLDER / "support"))
 
-import ctl_scripts  # noqa: E402 (after the path)
-import harness  # noqa: E402
-import recordings  # noqa: E402
-import v3_reference  # noqa: E402
-from ctl_scripts import AUTH, KV, KV35, LEASES, STATE, TXNS, commands  # noqa: E402
-from recovery import assert_recovered  # noqa: E402
-from v3_client import Client, done  # noqa: E402
-from v3_ctl import Ctl, read_lines, stop  # noqa: E402
-from v3_twins import Twins  # noqa: E402
+import ctl_scripts
+import harness
+import recordings
+import v3_reference
+from ctl_scripts import AUTH, KV, KV35, LEASES, STATE, TXNS, commands
+from recovery import assert_recovered
+from v3_client import Client, done
+from v3_ctl import Ctl, read_lines, stop
+from v3_twins import Twins
 
 RECORD = recordings.FOLDER / "3.7.1/etcdctl.xz"
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd's server has no client")

@@ -232,7 +232,7 @@ def cluster_run(binary, tool, formats):
 @pytest.mark.long_except("3.5-json")
 def test_three_members(tool, formats):
     theirs, ours = cluster_run(ETCD35, tool, formats), cluster_run(harness.OURS, tool, formats)
-    found = [f"{one[0]}\n- {one[1:]}\n+ {two[1:]}" for one, two in zip(theirs, ours) if one != two]
+    found = [f"{one[0]}\n- {one[1:]}\n+ {two[1:]}" for one, two in zip(theirs, ours, strict=True) if one != two]
     check(found, len(theirs))
 
 
@@ -308,5 +308,5 @@ def member_changes(binary, tool):
 @pytest.mark.long
 def test_member_changes(tool):
     theirs, ours = member_changes(ETCD35, tool), member_changes(harness.OURS, tool)
-    for one, two in zip(theirs, ours):
+    for one, two in zip(theirs, ours, strict=True):
         assert two == one

@@ -71,6 +71,7 @@ def test_save_and_restore(source, target, saver, restorer, tmp_path, closing):
 def run_in_turn(binaries):
     """Runs the programs in turn on one data directory. Each must find the data that the previous one has left."""
     member = harness.Member("heir", binaries[0])
+    before = None
     try:
         for step, binary in enumerate(binaries):
             member.binary = binary

@@ -11,10 +11,10 @@ import tempfile
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [str(folder) for folder in HERE.parents[1].iterdir() if folder.is_dir()]
 
-import harness  # noqa: E402 (after the path)
-import recorded_data  # noqa: E402
-from backup_tools import archiving, await_archive, new_key  # noqa: E402
-from v3_client import Client, done  # noqa: E402
+import harness
+import recorded_data
+from backup_tools import archiving, await_archive, new_key
+from v3_client import Client, done
 
 
 def record(member, folder, target):

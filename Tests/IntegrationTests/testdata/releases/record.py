@@ -23,17 +23,17 @@ import tempfile
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parents[1] / folder) for folder in ("support", "v3")]
 
-import harness  # noqa: E402 (after the path)
-import peer_streams  # noqa: E402
-import recorded_data  # noqa: E402
-import recordings  # noqa: E402
-import releases  # noqa: E402
-import v3_content  # noqa: E402
-import v3_table_admin  # noqa: E402
-import v3_table_kv  # noqa: E402
-import v3_table_newer  # noqa: E402
-import v3_table_streams  # noqa: E402
-from v3_client import Client, done  # noqa: E402
+import harness
+import peer_streams
+import recorded_data
+import recordings
+import releases
+import v3_content
+import v3_table_admin
+import v3_table_kv
+import v3_table_newer
+import v3_table_streams
+from v3_client import Client, done
 
 # Several disk snapshots, and a WAL that continues after the last one.
 FLAGS = ["--snapshot-count", "100"]

@@ -15,9 +15,9 @@ HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parents[2] / "IntegrationTests/support"))
 sys.dont_write_bytecode = True
 
-import harness  # noqa: E402
-from certificate_cases import Table, unusual_cas  # noqa: E402
-from certificate_verdicts import Shown, pem  # noqa: E402
+import harness
+from certificate_cases import Table, unusual_cas
+from certificate_verdicts import Shown, pem
 
 ENVIRONMENT = {"GODEBUG": "rsa1024min=1,x509negativeserial=0,x509usepolicies=1,tls10server=0,"
                           "tls3des=0,tlsrsakex=0"}

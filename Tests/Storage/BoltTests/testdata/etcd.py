@@ -32,7 +32,7 @@ def main(name, etcd, etcdctl):
             [etcdctl, "--endpoints", client, *words], input=given, check=True,
             env={**os.environ, "ETCDCTL_API": "3"}, capture_output=True, text=True).stdout
 
-    for attempt in range(100):
+    for _ in range(100):
         try:
             ctl("endpoint", "health")
             break

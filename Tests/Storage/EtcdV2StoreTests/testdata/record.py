@@ -147,7 +147,8 @@ def rules(r):
     r.do("PUT", "/f", value="1")
     for method, fields in [
             ("GET", {}), ("PUT", {}), ("PUT", {"prevExist": "true"}),
-            ("PUT", {"prevExist": "false"}), ("PUT", {"prevIndex": "1"}), ("DELETE", {}), ("DELETE", {"prevIndex": "1"})]:
+            ("PUT", {"prevExist": "false"}), ("PUT", {"prevIndex": "1"}), ("DELETE", {}),
+            ("DELETE", {"prevIndex": "1"})]:
         r.do(method, "/f/x/y", **fields)
     r.do("POST", "/f", value="1")
     r.note("create")
