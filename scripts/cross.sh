@@ -34,6 +34,7 @@ add_swift_for_arm64() {
 if [ ! -d "$debian" ]; then
     rm -rf "$debian.new" && mkdir -p "$debian.new"
     # A snapshot's package lists have expired. Their signatures are still checked.
+    # shellcheck disable=SC2016 # The shell of the hook expands its variables.
     HOOK="$(declare -f add_swift_for_arm64); add_swift_for_arm64" mmdebstrap --variant=apt \
         --architectures=amd64,arm64 --aptopt='Acquire::Check-Valid-Until "false"' \
         --include=binutils-aarch64-linux-gnu,ca-certificates,ccache,g++,git,pkgconf,python3,swiftlang \

@@ -81,6 +81,7 @@ make_program() {
 # Writes the directory $1 as an archive. Of the names of a file, only the first one can be extracted
 # alone; by the reverse order, that is the one below /usr.
 pack() {
+    # shellcheck disable=SC2012 # The names are those of Debian's top directories.
     ls -r "$1" | tar -c -C "$1" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$released" -T -
 }
 

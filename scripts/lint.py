@@ -28,9 +28,9 @@ ANYWHERE = [
     (r"\btry!", "a failure that nobody sees"),
     (r"@Suite\b(?!.*\.oneAtATime)", "a suite needs the trait .oneAtATime"),
 ]
-# Random input that a test cannot repeat, by the suffix of the file.
+# Random input that a test cannot repeat, by the suffix of the file. .ruff.toml bans whole modules.
 UNSEEDED = {
-    ".py": r"urandom|\b(import|from) (secrets|uuid)\b|\b(Random|seed)\(\)",
+    ".py": r"urandom|\b(Random|seed)\(\)",
     ".swift": r"SystemRandomNumberGenerator|\b(UUID|shuffled?|random|randomElement)\(\)|\.random\(in:(?!.*using:)",
 }
 UNCHECKED_LIMIT = 5
@@ -125,6 +125,14 @@ def check_seeds():
                     problems.append(f"{path}:{number}: random input without a seed; see Tests/README.md")
 
 
+def check_test_imports():
+    """No Python file imports a test file. Ruff can ban modules only by their whole names."""
+    for path in sorted(pathlib.Path("Tests").rglob("*.py")):
+        for number, line in enumerate(path.read_text().splitlines(), 1):
+            if re.match(r"\s*(from|import) (\w+\.)*(test_\w+|conftest)\b", line):
+                problems.append(f"{path}:{number}: imports a test file; see Tests/README.md for shared code")
+
+
 def main():
     unchecked = 0
     for path in sorted(pathlib.Path("Sources").rglob("*.swift")):
@@ -143,6 +151,7 @@ def main():
             problems.append(f"{path}: the simulator may not touch the real world")
     check_citations()
     check_seeds()
+    check_test_imports()
     if unchecked > UNCHECKED_LIMIT:
         problems.append(f"{unchecked} unchecked Sendable claims; {UNCHECKED_LIMIT} are allowed")
     allowed = {"Package.swift", "Sources", "Tests", "config", "packaging", "scripts", "README.md"}

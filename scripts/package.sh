@@ -87,7 +87,8 @@ cp packaging/systemd/{etcd-swift.{service,sysusers,tmpfiles},harden,migrate{,-fi
 cp packaging/debian/copyright "$tree/copyright"
 # The documents for operators keep their places, so that the links between them work. A link to a
 # file that only the sources contain becomes text.
-cp -r --parents README.md packaging/{README.md,README.zh.md,CHANGELOG.md,manual} config "$tree/doc/"
+cp -R --parents README.md packaging/{README.md,README.zh.md,CHANGELOG.md,manual} config "$tree/doc/"
+# shellcheck disable=SC2016 # The backticks are Markdown.
 find "$tree/doc" -name '*.md' -exec sed -Ei \
     's@\[([^]]*)\]\((\.\./)*((Sources|Tests|scripts|\.github)/[^)#]*)[^)]*\)@\1 (`\3` in the sources)@g' {} +
 cp packaging/systemd/etcd-swift.socket \
@@ -112,7 +113,7 @@ tarball | etcd-tarball)
     mkdir -p "$place/service"
     # Copies, because neither a symbolic link nor a hard link can be extracted alone.
     for program in etcd etcdctl etcdutl; do cp "$tree/etcd-swift" "$place/$program"; done
-    cp -r "$tree"/{doc/*,examples,copyright} "$place/"
+    cp -R "$tree"/{doc/*,examples,copyright} "$place/"
     cp "$tree"/{etcd-swift.conf,harden,migrate{,-finish}} "$place/service/"
     sed 's|^ExecStart=.*|ExecStart=/usr/local/bin/etcd|' "$tree/etcd-swift.service" \
         >"$place/service/etcd-swift.service"
@@ -121,7 +122,7 @@ tarball | etcd-tarball)
     echo "$output/$name.tar.gz"
     ;;
 deb)
-    cp -r packaging/debian "$work/package/debian"
+    cp -R packaging/debian "$work/package/debian"
     cp packaging/systemd/etcd-swift.{service,sysusers,tmpfiles} "$work/package/debian/"
     chmod 755 "$work/package/debian/rules"
     if [ "$revision" != 1 ]; then
@@ -142,7 +143,7 @@ deb)
         cat "$log" >&2
         exit 1
     fi
-    for file in "$work"/etcd-swift_"$version-$revision"_*.deb; do
+    for file in "$work/etcd-swift_$version-$revision"_*.deb; do
         mv "$file" "$output/"
         echo "$output/$(basename "$file")"
     done

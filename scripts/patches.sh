@@ -8,7 +8,8 @@
 # That part must pass without the patch and fail with it. Takes some minutes for each patch.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-[ $# -gt 0 ] || set -- $(basename -s .patch Tests/Patches/*.patch)
+mapfile -t all < <(basename -s .patch Tests/Patches/*.patch)
+[ $# -gt 0 ] || set -- "${all[@]}"
 mkdir -p .build
 log=.build/patches.log
 applied=
@@ -31,6 +32,7 @@ build() {
 }
 
 run_tests() {
+    # shellcheck disable=SC2086 # The arguments are several words.
     case $kind in
     swift) scripts/swift.sh test --skip-build --filter "$arguments" ;;
     pytest)

@@ -8,6 +8,7 @@ swift_major=6 swift_minor=3
 # scripts/cross.sh has only the Swift of Debian, which is older than the tested one.
 [ -z "${ETCD_SWIFT_TARGET:-}" ] || swift_minor=2
 # In megabytes. SwiftPM starts one compiler for each core, and the largest one allocates about 520.
+# shellcheck disable=SC2034 # The name of a build selects one of the disk sizes.
 memory_least=1000 memory_per_core=600 disk_debug=2000 disk_release=1000 disk_least=100
 docker_advice="To build with only Docker, see packaging/manual/install.md."
 problems=

@@ -4,6 +4,7 @@
 # processes (which take root), the comparison with etcd, and the thread sanitizer. Builds do not count,
 # and take about an hour of CPU time at first. Each part completes the round that it has begun. Logs
 # are in .build/soak.
+# shellcheck disable=SC2329 # The loop at the end calls the functions by their names.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [[ ${1:-} =~ ^[1-9][0-9]*$ ]] || { echo "usage: scripts/soak.sh MINUTES" >&2; exit 2; }
@@ -19,7 +20,8 @@ seeds() {
     while ((SECONDS < end)); do
         ran="$((count + 100)) seeds from $first, also with --corruption and --operator"
         for mode in "" --corruption --operator; do
-            .build/release/etcd-sim --workers "$(nproc)" $mode --seeds 100 --first $((first + count)) || return
+            .build/release/etcd-sim --workers "$(nproc)" ${mode:+"$mode"} --seeds 100 --first $((first + count)) ||
+                return
         done
         count=$((count + 100))
     done

@@ -75,7 +75,8 @@ class Run:
                 "scripts/swift.sh", "build", "--build-tests")
             if has_debug_build and "swift" in self.chosen:
                 tasks.append(background.submit(self.test_swift))
-            if "simulation" in self.chosen and self.build_release("simulator build", "the simulator's runs", "etcd-sim"):
+            if "simulation" in self.chosen and self.build_release(
+                    "simulator build", "the simulator's runs", "etcd-sim"):
                 tasks.append(background.submit(self.simulate))
             has_program = self.folders and self.build_program()
             # Python runs signal handlers only in the main thread, and a signal that another thread
@@ -107,7 +108,7 @@ class Run:
         packages = machine.missing(*wanted) if wanted else []
         plan = [text for is_needed, text in [
             (packages, f"system packages, which takes root: {' '.join(packages)}"),
-            (lints, "Deno and mdformat of PyPI in .build/venv-lint, unless they are there"),
+            (lints, "Deno, mdformat, Ruff and ShellCheck of PyPI in .build/venv-lint, unless they are there"),
             (self.folders or self.chosen & {"smoke", "threads"},
              "pytest, clients and etcd of PyPI in .build/venv, unless they are there"),
             (self.kubernetes, f"{' '.join(self.kubernetes)} of conda-forge in .build/kubernetes"),

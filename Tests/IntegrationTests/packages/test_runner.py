@@ -230,6 +230,26 @@ def test_lint_of_javascript_is_skipped_only_outside_ci(tree):
     assert code == 0 and "fmt --check" in output, output
 
 
+@pytest.mark.parametrize("tool, name, interpreter", [("ruff", "a.py", "/usr/bin/env python3"),
+                                                     ("shellcheck", "a.sh", "/bin/sh -e")], ids=["ruff", "shellcheck"])
+def test_lint_finds_new_scripts(tree, tool, name, interpreter):
+    shutil.copy(harness.ROOT / "scripts/lint.sh", tree.root / "scripts")
+    for program in ("bin/python3", "bin/git", "scripts/javascript.sh", ".build/venv-lint/bin/ruff",
+                    ".build/venv-lint/bin/shellcheck"):
+        tree.program(program, "")
+    tree.program("bin/uname", "echo x86_64")
+    for path in (".ci/run", f"config/{name}", "packaging/notes", "Sources/A.swift", ".github/a.yml"):
+        tree.write(path, f"\n#!{interpreter}\n")
+    tree.write("packaging/new", f"#!{interpreter}\n")
+    tree.program(f".build/venv-lint/bin/{tool}", 'echo "$@"; exit 1')
+    code, output = tree.run("scripts/lint.sh --no-format")
+    assert code != 0 and {f"config/{name}", "packaging/new"} <= {*output.split()} and "notes" not in output, output
+    (tree.root / f".build/venv-lint/bin/{tool}").unlink()
+    code, output = tree.run("scripts/lint.sh --no-format")
+    assert code == 0 and f"{tool} is missing" in output, output
+    assert tree.run("scripts/lint.sh --no-format", CI="true")[0] == 1
+
+
 def test_run_without_results_or_with_lost_ones_fails(tree):
     code, output = tree.run("scripts/test.sh v2", PYTEST_ADDOPTS="--collect-only")
     assert code == 1 and "pytest has run no test" in output, output
