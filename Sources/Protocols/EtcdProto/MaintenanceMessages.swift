@@ -365,7 +365,7 @@ package struct DowngradeResponse: ProtobufMessage {
 
 /// The form of a downgrade request in the Raft log.
 package struct DowngradeInfoSetRequest: ProtobufMessage {
-    package static let messageName = "etcdserverpb.DowngradeInfoSetRequest"
+    package static let messageName = "membershippb.DowngradeInfoSetRequest"
 
     package var enabled = false
     package var ver = ""

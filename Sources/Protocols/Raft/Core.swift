@@ -367,7 +367,7 @@ extension Message {
     fileprivate var isFromPeers: Bool {
         switch kind {
         case .hup, .beat, .unreachable, .snapshotStatus, .checkQuorum, .storageAppend,
-            .storageAppendResponse, .storageApply, .storageApplyResponse, .removeLeader:
+            .storageAppendResponse, .storageApply, .storageApplyResponse, .forgetLeader:
             return false
         default:
             return true

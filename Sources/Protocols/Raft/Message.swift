@@ -120,7 +120,7 @@ package struct Message: Sendable, Hashable {
         case storageAppendResponse = 20
         case storageApply = 21
         case storageApplyResponse = 22
-        case removeLeader = 23
+        case forgetLeader = 23
     }
 
     package var kind: Kind

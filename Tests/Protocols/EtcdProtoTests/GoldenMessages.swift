@@ -154,8 +154,8 @@ let goldenMessages = #"""
     = etcdserverpb.DowngradeInfo 0801120465746364 ~ {"enabled":true,"targetVersion":"etcd"}
     = etcdserverpb.DowngradeInfo 0801120ac3a9e280a80af09f9880 ~
     {"enabled":true,"targetVersion":"\u00e9\u2028\n\ud83d\ude00"}
-    = etcdserverpb.DowngradeInfoSetRequest 0801120465746364 ~ {"enabled":true,"ver":"etcd"}
-    = etcdserverpb.DowngradeInfoSetRequest ~ {}
+    = membershippb.DowngradeInfoSetRequest 0801120465746364 ~ {"enabled":true,"ver":"etcd"}
+    = membershippb.DowngradeInfoSetRequest ~ {}
     = etcdserverpb.DowngradeRequest 0802120465746364 ~ {"action":"CANCEL","version":"etcd"}
     = etcdserverpb.DowngradeRequest 1208613c623e2622635c ~ {"version":"a<b>&\"c\\"}
     = etcdserverpb.DowngradeResponse 0a0b086d10e80318d60320c607120465746364 ~

@@ -370,7 +370,7 @@ struct RawNodeTests {
     @Test("local message kinds are ignored if a peer sends them")
     func forged() {
         for kind in [
-            Message.Kind.hup, .beat, .checkQuorum, .unreachable, .snapshotStatus, .removeLeader,
+            Message.Kind.hup, .beat, .checkQuorum, .unreachable, .snapshotStatus, .forgetLeader,
             .storageAppend, .storageAppendResponse, .storageApply, .storageApplyResponse,
         ] {
             let bench = Bench()

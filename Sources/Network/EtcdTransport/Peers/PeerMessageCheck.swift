@@ -51,7 +51,7 @@ enum PeerMessageCheck {
     static func isLocal(_ kind: Message.Kind) -> Bool {
         switch kind {
         case .hup, .beat, .unreachable, .snapshotStatus, .checkQuorum, .storageAppend,
-            .storageAppendResponse, .storageApply, .storageApplyResponse, .removeLeader:
+            .storageAppendResponse, .storageApply, .storageApplyResponse, .forgetLeader:
             true
         default: false
         }
