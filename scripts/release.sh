@@ -2,7 +2,8 @@
 # Makes all files of a release for the program's architecture in a new directory, and prints its path.
 # The directory appears only when it is complete. Fails if the program's libraries are not those of
 # Debian 12, if Debian has an update of one of them or of a package in the image, or if the program has
-# other Swift packages than those of packaging/tested-versions.txt.
+# other Swift packages than those of packaging/tested-versions.txt. At the end, it reports newer
+# releases of these packages.
 # Usage: scripts/release.sh [DIRECTORY]    (.build/releases/VERSION without it)
 #   RELEASE_KEY    a secret key of GnuPG, which signs SHA256SUMS and the RPM; no signatures without it
 # The variables of scripts/package.sh apply, too.
@@ -50,4 +51,7 @@ sha256sum -- * >../SHA256SUMS
 mv ../SHA256SUMS .
 [ -z "$key" ] || gpg --local-user "$key" --armor --detach-sign SHA256SUMS
 mv -T "$files" "$release"
+cd "$OLDPWD"
+# This is only a report, because Package.swift may not allow the newest release.
+scripts/versions.sh newer >&2 || true
 echo "$release"

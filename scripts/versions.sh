@@ -1,8 +1,9 @@
 #!/bin/bash
 # Package.swift allows ranges of versions, and packaging/tested-versions.txt has the tested ones.
-# Usage: scripts/versions.sh use|record|advise|check PROGRAM
+# Usage: scripts/versions.sh use|record|newer|advise|check PROGRAM
 #   use     makes all later builds of this checkout use the tested versions; `swift package update` ends that
 #   record  writes the versions of this checkout into the file; run it after the tests have passed
+#   newer   prints a line for each package that has newer releases; fails only if it cannot check a package
 #   advise  after a failed build, says whether untested versions may be the reason
 #   check   fails if a program of scripts/build.sh contains an untested version
 # TESTED_VERSIONS names another file.
@@ -40,6 +41,16 @@ pin() {
     printf '"state": {\n"revision": "%s",\n"version": "%s"\n}}' "$commit" "$2"
 }
 
+# Prints the newest release of each minor version after the version $2, in the repository at the URL $1.
+# Fails if the tags do not include $2, because then they may be incomplete.
+newer_releases() {
+    GIT_TERMINAL_PROMPT=0 timeout 60 git ls-remote --tags --refs "$1" |
+        sed -nE 's|.*\srefs/tags/v?([0-9]+(\.[0-9]+){1,2})$|\1|p' | sort -ruV |
+        awk -F. -v tested="$2" '$0 == tested "" { found = 1 }
+            !found && !seen[$1, $2]++ { list = " " $0 list }
+            END { print list; exit !found }'
+}
+
 case ${1:-}/$# in
 use/1)
     scripts/requirements.sh
@@ -55,6 +66,24 @@ record/1)
     [ -e Package.resolved ] || fail "this checkout has not been built yet; run the tests first"
     text=$(grep '^#' "$file" && resolved)
     echo "$text" >"$file"
+    ;;
+newer/1)
+    outdated=0 unknown=0
+    while read -ru 3 url version; do
+        name=${url##*/}
+        [[ $name != swift-nio-ssl && $name != swift-crypto ]] || name+=" (with BoringSSL)"
+        if ! releases=$(newer_releases "$url" "$version"); then
+            echo "cannot check $name: $url is unreachable, or lacks the version $version" >&2
+            unknown=$((unknown + 1))
+        elif [ -n "$releases" ]; then
+            echo "$name has newer releases than $version:$releases"
+            outdated=$((outdated + 1))
+        fi
+    done 3<<<"$(tested)"
+    [ "$outdated" = 0 ] ||
+        echo "WARNING: Newer releases may contain security fixes; see scripts/README.md#newer-releases." >&2
+    [ "$unknown" = 0 ] || fail "WARNING: $unknown of the Swift packages could not be checked for newer releases."
+    [ "$outdated" != 0 ] || echo "No Swift package has a newer release than that of $file." >&2
     ;;
 advise/1)
     advice="To return to the tested versions, run scripts/versions.sh use, and then this command again."
@@ -72,5 +101,5 @@ check/2)
     [ -n "$versions" ] || fail "$2 does not list its libraries; build it with scripts/build.sh"
     require_tested "$versions" "Run scripts/versions.sh use, and build $2 again."
     ;;
-*) echo "usage: scripts/versions.sh use|record|advise|check PROGRAM" >&2 && exit 2 ;;
+*) echo "usage: scripts/versions.sh use|record|newer|advise|check PROGRAM" >&2 && exit 2 ;;
 esac

@@ -1,4 +1,5 @@
-# The long tests, and the search for rare bugs. This workflow has not run yet; see scripts/README.md.
+# The long tests, the search for rare bugs, and the report of newer releases of the Swift packages.
+# This workflow has not run yet; see scripts/README.md.
 name: Nightly
 on:
   schedule:
@@ -28,3 +29,23 @@ jobs:
           path: |
             .build/soak
             .build/fuzz-findings
+  newer-releases:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: read
+      issues: write
+    steps:
+      - uses: actions/checkout@v5
+      - run: scripts/versions.sh newer >newer.txt
+      # Each line is reported once. A job that fails every night would hide the next release.
+      - if: ${{ !cancelled() }}
+        run: |
+          gh issue list --state all --author app/github-actions --limit 1000 --json title --jq '.[].title' >known.txt
+          while read -r line; do
+            echo "::warning::$line"
+            grep -qxF "$line" known.txt || gh issue create --title "$line" \
+              --body "Check whether these releases contain security fixes. See scripts/README.md#newer-releases."
+          done <newer.txt
+        env:
+          GH_TOKEN: ${{ github.token }}

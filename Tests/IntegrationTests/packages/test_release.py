@@ -42,9 +42,11 @@ def make_release(directory, versions, **variables):
     # The program under test may have newer Swift packages than the recorded ones.
     tested = directory / "tested.txt"
     tested.write_text("".join(url.replace("pkg:swift/", "https://").replace("@", " ") + "\n"
-                              for *_, url in libraries()))
+                              for *_, url in libraries() if url.startswith("pkg:swift/")))
+    # Git may reach no repository, so the search for newer releases stays on this machine.
     environment = debian_mirror.announcing(versions, directory) | {
-        "ETCD_SWIFT_BINARY": harness.OURS, "PACKAGE_FAST": "1", "TESTED_VERSIONS": str(tested)} | variables
+        "ETCD_SWIFT_BINARY": harness.OURS, "PACKAGE_FAST": "1", "TESTED_VERSIONS": str(tested),
+        "GIT_ALLOW_PROTOCOL": "none"} | variables
     return harness.run([harness.ROOT / "scripts/release.sh", directory / "release"], seconds=600,
                        environment=environment)
 
@@ -66,6 +68,7 @@ def release(tmp_path_factory, keyring):
     directory = tmp_path_factory.mktemp("release")
     done = make_release(directory, debian_libraries(), RELEASE_KEY=SIGNER, GNUPGHOME=keyring)
     assert done.returncode == 0, done.stderr
+    assert done.stderr.endswith("could not be checked for newer releases.\n"), done.stderr
     yield pathlib.Path(done.stdout.strip())
     shutil.rmtree(directory)
 

@@ -147,6 +147,44 @@ def test_broken_upstream_release(script, tmp_path):
     assert tested.read_text() == f"# A comment.\n{url} 1.0.0\n"
 
 
+def newer_releases(directory, **packages):
+    """Runs `versions.sh newer`. Each package has its tested version, and then the tags of its repository, if any."""
+    lines = ["# A comment.\n"]
+    for name, text in packages.items():
+        version, *tags = text.split()
+        repository = directory / name.replace("_", "-")
+        lines.append(f"{repository} {version}\n")
+        if tags:
+            repository.mkdir()
+            for words in ("init", "commit --allow-empty -m change", f"tag -m annotated {tags[0]}",
+                          *(f"tag {tag}" for tag in tags[1:])):
+                harness.run(["git", "-C", repository, "-c", "user.name=a", "-c", "user.email=a@localhost",
+                             *words.split()], check=True)
+    (directory / "tested.txt").write_text("".join(lines))
+    return harness.run([harness.ROOT / "scripts/versions.sh", "newer"],
+                       environment={"TESTED_VERSIONS": str(directory / "tested.txt")})
+
+
+def test_newest_release_of_each_minor_version_is_reported(tmp_path):
+    done = newer_releases(tmp_path, swift_nio="2.99.0 2.101.0 2.99.0 2.9.0", swift_log="1.0.0 1.0.0",
+                          swift_nio_ssl="2.37.6 2.37.6 2.37.9 2.37.10 2.38.0 v2.38.1 3.0.0 3.1.0-beta.1")
+    assert done.returncode == 0 and "security fixes" in done.stderr and "No Swift" not in done.stderr, done
+    assert done.stdout == ("swift-nio has newer releases than 2.99.0: 2.101.0\n"
+                           "swift-nio-ssl (with BoringSSL) has newer releases than 2.37.6: 2.37.10 2.38.1 3.0.0\n")
+
+
+def test_older_releases_and_other_tags_are_not_reported(tmp_path):
+    done = newer_releases(tmp_path, swift_nio="2.101.2 v2.101.2 2.99.0 2.101.2-rc.1 3.0.0-alpha.1 docs/4.0.0")
+    assert (done.returncode, done.stdout) == (0, "") and done.stderr.startswith("No Swift package has a newer"), done
+
+
+def test_package_without_evidence_is_not_called_current(tmp_path):
+    done = newer_releases(tmp_path, unreachable="1.0.0", incomplete="2.0.0 1.0.0", outdated="1.0.0 1.0.0 1.0.1")
+    assert (done.returncode, done.stdout) == (1, "outdated has newer releases than 1.0.0: 1.0.1\n")
+    assert "cannot check unreachable" in done.stderr and "cannot check incomplete" in done.stderr
+    assert "No Swift" not in done.stderr
+
+
 class Clone:
     """A checkout with one C file of a dependency, and a compiler that counts its compilations."""
 
