@@ -1,6 +1,6 @@
 # The cluster of packaging/image/compose.yaml, with an image that is built from the checkout. The file
 # .env names this file, so run this in their directory, whose name the project and its volumes get:
-#   docker compose up --build
+#   docker compose up --build    or    podman-compose -f .compose.yaml up --build
 # It is a separate file, because Swarm and old releases of docker-compose reject "pull_policy".
 services:
   # Only one service builds the image that all three use. No registry has it.
