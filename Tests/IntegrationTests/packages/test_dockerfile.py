@@ -38,6 +38,21 @@ def test_context_has_what_is_copied_and_no_local_files():
         assert not is_in_context(path), path
 
 
+@pytest.mark.skipif(not (harness.ROOT / ".git").exists(), reason="needs a Git repository")
+def test_checkout_for_windows_has_the_committed_bytes(tmp_path):
+    """Git for Windows sets core.autocrlf, and a script with CRLF does not start."""
+    def git(*words):
+        done = harness.run(["git", "-C", tmp_path, *words])
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+    git("clone", "--quiet", "--shared", "--config", "core.autocrlf=true", harness.ROOT, ".")
+    committed = {path: line.split()[1]
+                 for line, path in (entry.split("\t") for entry in git("ls-files", "--stage", "-z").split("\0")[:-1])}
+    assert "scripts/build.sh" in committed
+    written = git("hash-object", "--no-filters", "--", *committed).split()
+    assert [path for path, digest in zip(committed, written, strict=True) if digest != committed[path]] == []
+
+
 def test_no_document_repeats_the_compilation():
     for source in copied_by(DOCKERFILE[:DOCKERFILE.index("scripts/build.sh")]):
         for path in (harness.ROOT / source, *(harness.ROOT / source).rglob("*.md")):
@@ -69,6 +84,9 @@ def test_documents_agree_with_the_dockerfile():
     for name in ("docker-build", "docker-mirrors", "docker-packages"):
         assert tutorial.NAMED[name] == documents.NAMED[name].commands
     assert documents.NAMED["docker-compose"].commands in (harness.ROOT / "README.md").read_text()
+    compose_file = re.search(r"(?m)^COMPOSE_FILE=(.*)", (harness.ROOT / ".env").read_text())[1]
+    for page in ("README.md", "packaging/README.zh.md", "packaging/manual/containers.md"):
+        assert f"podman-compose -f {compose_file}" in (harness.ROOT / page).read_text(), "it ignores .env"
     mirrors = tutorial.NAMED["docker-mirrors"]
     assert re.findall(r"--build-arg (\w+)", mirrors) == ARGUMENTS
     assert re.search(r"swift:[\w.-]+", DOCKERFILE)[0] in mirrors

@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+import compose
 import documents
 import harness
 import image_engine
@@ -26,6 +27,10 @@ RUNBOOKS = ["take-over", "give-back"]
 SWIFT = f"""#!/bin/sh
 mkdir -p .build/release
 ln -sf '{harness.OURS}' .build/release/etcd-swift
+"""
+# A stand-in for the engine, whose image has the program under test.
+DOCKER = f"""#!/bin/sh
+[ "$*" = "run --rm --log-driver none etcd-swift cat /usr/local/bin/etcd-swift" ] && exec cat '{harness.OURS}'
 """
 
 
@@ -51,7 +56,7 @@ def wait_for_member(terminal):
 
 
 def test_every_block_is_known():
-    assert list(COMMANDS) == ["run", "compose", *SESSION, *RUNBOOKS, "test"]
+    assert list(COMMANDS) == ["run", "compose", "path-swift", "path-docker", *SESSION, *RUNBOOKS, "test"]
 
 
 def test_blocks_that_run_elsewhere():
@@ -61,21 +66,40 @@ def test_blocks_that_run_elsewhere():
     assert f"\n{COMMANDS['test']}" in (harness.ROOT / ".ci/run").read_text()
 
 
-def test_first_five_minutes(terminal, tmp_path):
-    shutil.copytree(harness.ROOT / "scripts", tmp_path / "scripts")
-    (tmp_path / "scripts/swift.sh").write_text(SWIFT)
+def start_with_swift(first, directory):
+    shutil.copytree(harness.ROOT / "scripts", directory / "scripts")
+    (directory / "scripts/swift.sh").write_text(SWIFT)
     # The stand-in needs neither Swift nor its memory and disk space.
-    (tmp_path / "scripts/requirements.sh").write_text("#!/bin/sh\n")
-    first, second = terminal("first"), terminal("second")
+    (directory / "scripts/requirements.sh").write_text("#!/bin/sh\n")
     first.enter(COMMANDS["run"])
+
+
+def start_like_compose(first, directory):
+    """One member takes all ports that Compose publishes, on all addresses. test_image.py runs the compose file."""
+    (directory / "bin/docker").write_text(DOCKER)
+    (directory / "bin/docker").chmod(0o755)
+    ports = compose.Compose(harness.ROOT / "packaging/image/compose.yaml", {}, directory).published
+    urls = ",".join(f"http://0.0.0.0:{port}" for port in ports)
+    first.enter(f"{harness.OURS} --listen-client-urls {urls} --advertise-client-urls http://localhost:2379\n")
+
+
+@pytest.mark.parametrize("start_first, path", [(start_with_swift, "path-swift"), (start_like_compose, "path-docker")],
+                         ids=["swift", "docker"])
+def test_first_five_minutes(start_first, path, terminal, tmp_path):
+    first, second = terminal("first"), terminal("second")
+    start_first(first, tmp_path)
     wait_for_member(second)
+    assert second.run(COMMANDS[path]) == ""
+    assert second.run("command -v etcd-swift").startswith(f"{tmp_path}/.")
     for name in SESSION:
         assert plain(second.run(COMMANDS[name])) == plain(OUTPUT[name]), name
     for url in re.findall(r"<(http://[^>]+)>", README):
         assert "<!doctype html>" in second.run(f"curl {url}").lower(), url
     # A busy machine adds warnings after the first finding.
     documents.assert_shows("diagnose-member-down", second.run("etcd-swift diagnose").split("\n\n")[0])
-    *running, stopped = (terminal.network.member(f"infra{n}", f"127.0.0.1{n}") for n in (1, 2, 3))
+    *running, stopped = (
+        Remote(terminal.network.holder.pid, f"infra{n}", f"http://127.0.0.1{n}:2479", f"http://127.0.0.1{n}:2480")
+        for n in (1, 2, 3))
     assert_recovered(running, {"message": "Hello cluster"}, down=[stopped])
     assert_recovered([Remote(terminal.network.holder.pid)], {})
 
