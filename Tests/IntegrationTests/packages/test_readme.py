@@ -66,31 +66,22 @@ def test_blocks_that_run_elsewhere():
     assert f"\n{COMMANDS['test']}" in (harness.ROOT / ".ci/run").read_text()
 
 
-def start_with_swift(first, directory):
-    shutil.copytree(harness.ROOT / "scripts", directory / "scripts")
-    (directory / "scripts/swift.sh").write_text(SWIFT)
+def test_first_five_minutes(terminal, tmp_path):
+    """Serves both ways to start: the first member has the ports that Compose publishes, on all addresses."""
+    shutil.copytree(harness.ROOT / "scripts", tmp_path / "scripts")
+    (tmp_path / "scripts/swift.sh").write_text(SWIFT)
     # The stand-in needs neither Swift nor its memory and disk space.
-    (directory / "scripts/requirements.sh").write_text("#!/bin/sh\n")
-    first.enter(COMMANDS["run"])
-
-
-def start_like_compose(first, directory):
-    """One member takes all ports that Compose publishes, on all addresses. test_image.py runs the compose file."""
-    (directory / "bin/docker").write_text(DOCKER)
-    (directory / "bin/docker").chmod(0o755)
-    ports = compose.Compose(harness.ROOT / "packaging/image/compose.yaml", {}, directory).published
-    urls = ",".join(f"http://0.0.0.0:{port}" for port in ports)
-    first.enter(f"{harness.OURS} --listen-client-urls {urls} --advertise-client-urls http://localhost:2379\n")
-
-
-@pytest.mark.parametrize("start_first, path", [(start_with_swift, "path-swift"), (start_like_compose, "path-docker")],
-                         ids=["swift", "docker"])
-def test_first_five_minutes(start_first, path, terminal, tmp_path):
+    (tmp_path / "scripts/requirements.sh").write_text("#!/bin/sh\n")
+    (tmp_path / "bin/docker").write_text(DOCKER)
+    (tmp_path / "bin/docker").chmod(0o755)
     first, second = terminal("first"), terminal("second")
-    start_first(first, tmp_path)
+    ports = compose.Compose(harness.ROOT / "packaging/image/compose.yaml", {}, tmp_path).published
+    urls = ",".join(f"http://0.0.0.0:{port}" for port in ports)
+    first.run(f"export ETCD_LISTEN_CLIENT_URLS={urls} ETCD_ADVERTISE_CLIENT_URLS=http://localhost:2379")
+    first.enter(COMMANDS["run"])
     wait_for_member(second)
-    assert second.run(COMMANDS[path]) == ""
-    assert second.run("command -v etcd-swift").startswith(f"{tmp_path}/.")
+    for name, folder in (("path-swift", ".build/release"), ("path-docker", ".run")):
+        assert second.run(COMMANDS[name] + "command -v etcd-swift") == f"{tmp_path / folder}/etcd-swift\n"
     for name in SESSION:
         assert plain(second.run(COMMANDS[name])) == plain(OUTPUT[name]), name
     for url in re.findall(r"<(http://[^>]+)>", README):
