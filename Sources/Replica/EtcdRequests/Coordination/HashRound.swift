@@ -18,22 +18,23 @@ struct HashRound: Sendable {
     private(set) var ownHash: HashKVResponse?
     let peers: [Member]
     private(set) var responses: [(peer: Member, hash: HashKVResponse)] = []
-    /// The statuses of the peers that have no comparable hash; collected only if `asksForStatus`.
-    private(set) var statuses: [(peer: Member, status: StatusResponse)] = []
-    var asksForStatus = false
     private let known: [Member]
     private let handler: RequestHandler
     private let logger: Logger
+    private let logsFailures: Bool
     private var request = HashKVRequest()
     private var began = Instant(nanoseconds: 0)
     private var timeoutMilliseconds: UInt64 = 0
     private var answered = 0
-    private var awaitsStatus = false
 
     /// Creates a round.
     ///
-    /// - Parameter known: all members, including this one.
-    init(among known: [Member], handler: RequestHandler, logger: Logger) {
+    /// - Parameters:
+    ///   - known: all members, including this one.
+    ///   - logsFailures: whether to warn about each peer that returns no hash.
+    init(among known: [Member], handler: RequestHandler, logger: Logger, logsFailures: Bool = true)
+    {
+        self.logsFailures = logsFailures
         self.known = known
         self.handler = handler
         self.logger = logger
@@ -76,11 +77,7 @@ struct HashRound: Sendable {
         case .response(.hash(var hash)):
             if hash.hash == own.equivalentHash { hash.hash = own.hash }
             responses.append((peer, hash))
-        case .response(.status(let status))
-        where status.header?.memberID == peer.id.rawValue
-            && status.header?.clusterID == handler.members.clusterID:
-            statuses.append((peer, status))
-        case .response(.failed(let error)) where !asksForStatus:
+        case .response(.failed(let error)) where logsFailures:
             logger.warning(
                 "failed to get hash kv from peer",
                 metadata: [
@@ -89,8 +86,6 @@ struct HashRound: Sendable {
                 ])
         default: break
         }
-        awaitsStatus = asksForStatus && !awaitsStatus && comparable.last?.peer.id != peer.id
-        if awaitsStatus { return .peer(.status(of: peer)) }
         answered += 1
         return begin(with: own, timeoutMilliseconds: timeoutMilliseconds)
     }
@@ -105,12 +100,6 @@ struct HashRound: Sendable {
         responses.filter { isComparable($0.hash) }
     }
 
-    /// The peers that have returned neither a hash nor a status.
-    var silentPeers: [MemberID] {
-        let heard = responses.map(\.peer.id) + statuses.map(\.peer.id)
-        return peers.map(\.id).filter { !heard.contains($0) }
-    }
-
     func isComparable(_ hash: HashKVResponse) -> Bool {
         hash.compactRevision == own.compactRevision
             && (!asksForLatest || hash.revision == own.revision)
@@ -122,39 +111,15 @@ struct HashRound: Sendable {
             metadata: ["member-ids": "\(wrong)", "revision": "\(own.revision)"])
     }
 
-    /// The members whose database was received from a peer and has not been confirmed by a
-    /// comparison since.
-    var copies: Set<MemberID> {
-        Set(responses.filter(\.hash.isOfCopy).map(\.peer.id) + (own.isOfCopy ? [localID] : []))
-    }
-
     /// Compares the hash of this member with those of `others`.
-    ///
-    /// - Parameter abstaining: members that are compared like learners, without a vote.
-    func comparison(
-        with others: [(peer: Member, hash: HashKVResponse)], abstaining: Set<MemberID> = []
-    ) -> HashComparison<MemberID> {
+    func comparison(with others: [(peer: Member, hash: HashKVResponse)])
+        -> HashComparison<MemberID>
+    {
         var comparison = HashComparison<MemberID>(voters: known.count { !$0.isLearner })
         let isLearner = known.contains { $0.id == localID && $0.isLearner }
-        comparison.add(
-            localID, isLearner: isLearner || abstaining.contains(localID), .hash(own.hash))
+        comparison.add(localID, isLearner: isLearner, .hash(own.hash))
         for (peer, response) in others {
-            comparison.add(
-                peer.id, isLearner: peer.isLearner || abstaining.contains(peer.id),
-                .hash(response.hash))
-        }
-        return comparison
-    }
-
-    /// Compares one part of the state (a key of `HashKVResponse.parts`, such as "leases") among the
-    /// members that have reported it.
-    func comparison(ofPart name: String) -> HashComparison<MemberID> {
-        var comparison = HashComparison<MemberID>(voters: known.count { !$0.isLearner })
-        for member in known {
-            let hash =
-                member.id == localID ? own : responses.first { $0.peer.id == member.id }?.hash
-            guard let part = hash?.parts[name] else { continue }
-            comparison.add(member.id, isLearner: member.isLearner, .hash(part))
+            comparison.add(peer.id, isLearner: peer.isLearner, .hash(response.hash))
         }
         return comparison
     }
