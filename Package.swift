@@ -73,7 +73,9 @@ folder(
 folder(
     "Sources/Foundation",
     [
-        module("RuntimeCore", ["CChecksum", "CLinux", "CZlib", heap]),
+        module(
+            "RuntimeCore", ["CChecksum", "CLinux", "CZlib", heap],
+            linkerSettings: measuresCoverage ? [.unsafeFlags(["-profile-generate"])] : nil),
         module(
             "RuntimePosix",
             [
@@ -688,7 +690,9 @@ func module(
 func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
     .testTarget(
         name: name, dependencies: ["TestSupport"] + dependencies,
-        exclude: exclude, swiftSettings: settings)
+        exclude: exclude,
+        // Optimising the tests themselves would take longer than running them.
+        swiftSettings: settings + (measuresCoverage ? [.unsafeFlags(["-Onone"])] : []))
 }
 
 // MARK: - Compiler settings
@@ -704,6 +708,17 @@ nonisolated var fuzzing: [SwiftSetting] {
     fuzzes ? [.unsafeFlags([sanitizers, "-O", "-assert-config", "Debug"])] : []
 }
 
+/// Whether the build counts how often each line runs (scripts/coverage.sh).
+nonisolated var measuresCoverage: Bool { Context.environment["ETCD_SWIFT_COVERAGE"] != nil }
+
+/// Relocation lets the counters live in a mapped file, so that they survive SIGKILL.
+nonisolated var coverage: [String] {
+    [
+        "-enable-testing", "-profile-generate", "-profile-coverage-mapping",
+        "-Xllvm", "-runtime-counter-relocation",
+    ]
+}
+
 /// The compiler settings of all our targets. A warning fails scripts/test.sh and CI, but not the
 /// build, because any release of Swift or of a dependency may add one.
 nonisolated var settings: [SwiftSetting] {
@@ -713,7 +728,9 @@ nonisolated var settings: [SwiftSetting] {
         .enableUpcomingFeature("MemberImportVisibility"),
         .enableUpcomingFeature("InternalImportsByDefault"),
         // By default, SwiftPM does not inline `package` code, which costs 10 to 15 % of a put.
-        .unsafeFlags(["-cross-module-optimization"], .when(configuration: .release)),
+        .unsafeFlags(
+            measuresCoverage ? coverage : ["-cross-module-optimization"],
+            .when(configuration: .release)),
     ]
 }
 
