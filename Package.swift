@@ -611,7 +611,10 @@ folder(
             ]),
         tests(
             "EtcdDiagnosisTests",
-            ["EtcdDataDirectory", "EtcdDiagnosis", "EtcdProto", "EtcdTLS", "RuntimeCore"]),
+            [
+                "EtcdDataDirectory", "EtcdDiagnosis", "EtcdHTTPClient", "EtcdNet", "EtcdProto",
+                "EtcdTLS", "RuntimeCore", "RuntimePosix",
+            ] + nio),
         tests("EtcdHelmHookTests", ["EtcdHelmHook", "EtcdProto"]),
     ])
 

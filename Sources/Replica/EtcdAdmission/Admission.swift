@@ -248,6 +248,7 @@ package struct Admission: Procedure {
             byMilliseconds: max(milliseconds, min(hashing, Self.reminderMilliseconds)))
         let previous = local.status.withLock { status in
             status.reason = notice?.reason ?? ""
+            status.cause = notice?.cause
             return exchange(&status.situation, with: notice?.situation)
         }
         if notice == nil, previous != nil, local.isServing {
@@ -283,6 +284,7 @@ struct Notice: Sendable {
     /// The key by which repeated notices are suppressed. It is equal for notices that differ only
     /// in details, such as the revision of a peer.
     var subject: String
+    var cause: MemberWait.Cause?
     var adviceTopic: AdviceTopic?
     var level = Logger.Level.warning
     var metadata: Logger.Metadata = [:]
@@ -309,7 +311,9 @@ struct Notice: Sendable {
 
     static func noMajority(_ missing: [Member], _ survey: Survey, of clusterID: UInt64) -> Notice {
         var survey = survey
-        for peer in survey.reports where peer.clusterID != clusterID {
+        let urls = missing.flatMap(\.peerURLs)
+        let others = survey.reports.filter { $0.clusterID != clusterID && urls.contains($0.url) }
+        for peer in others {
             survey.failures[peer.url] =
                 switch (peer.clusterID, peer.state) {
                 case (0, .empty): "is running, but has no data"
@@ -317,10 +321,14 @@ struct Notice: Sendable {
                 case (let id, _): "is in another cluster, \(String(id, radix: 16))"
                 }
         }
-        let urls = missing.flatMap(\.peerURLs)
         let reason =
             urls.isEmpty ? "the members have not elected a leader" : survey.problems(at: urls)
         var notice = Notice(.noMajority, "waiting for a quorum of the members", reason: reason)
+        if others.contains(where: { $0.clusterID != 0 }) {
+            notice.cause = .otherCluster
+        } else if others.contains(where: { $0.state == .empty }) {
+            notice.cause = .partlyEmpty
+        }
         notice.level = .info
         notice.metadata = ["not-connected": .array(urls.map { "\($0)" })]
         return notice

@@ -79,6 +79,7 @@ package final class LocalMember: Sendable {
         var situation: Situation?
         /// The details of the last wait.
         var reason = ""
+        var cause: MemberWait.Cause?
         var hasTriedJoin = false
         /// Why the promotion of this learner cannot proceed; `nil` if it can.
         var promotionSituation: Situation?
@@ -281,7 +282,7 @@ package final class LocalMember: Sendable {
         if status.isServing, status.state == .member { return nil }
         return MemberWait(
             activity(status), situation: status.situation ?? status.promotionSituation,
-            reason: status.reason)
+            reason: status.reason, cause: status.cause)
     }
 
     private func activity(_ status: Status) -> MemberWait.Activity {

@@ -10,13 +10,20 @@ package struct MemberWait: Sendable, Hashable {
         case forming, joining, repairing, starting, stopping
     }
 
+    /// What the peers have shown to a member in the situation `noMajority`, if they do run.
+    package enum Cause: String, Sendable {
+        case otherCluster = "other-cluster"
+        /// Some members have data, and others are empty.
+        case partlyEmpty = "partly-empty"
+    }
+
     /// The HTTP path on the peer port and the local socket. The response is `text`, or status 404
     /// from a member that serves.
     package static let path = "/members/wait"
     /// The HTTP path on the client port of a peer. The response has a line for each waiting member:
     /// its ID in hexadecimal, a space, and `text`. The request needs no authentication, because
     /// authentication is impossible without a leader. Since anyone can read the response, it omits
-    /// each member's `reason`.
+    /// each member's `reason` and `cause`.
     package static let relayPath = "/members/waiting"
 
     package let activity: Activity
@@ -24,27 +31,34 @@ package struct MemberWait: Sendable, Hashable {
     package let situation: Situation?
     /// The field `reason` of the process's log message; may be empty.
     package var reason: String
+    package let cause: Cause?
 
-    package init(_ activity: Activity, situation: Situation?, reason: String = "") {
+    package init(
+        _ activity: Activity, situation: Situation?, reason: String = "", cause: Cause? = nil
+    ) {
+        self.cause = cause
         self.activity = activity
         self.situation = situation
         self.reason = reason
     }
 
-    /// One line: the activity, the situation or `-`, and the reason.
+    /// A line with the activity, the situation or `-`, and the reason. A cause is in a second line.
     package var text: String {
         "\(activity.rawValue) \(situation?.rawValue ?? "-") \(Self.printable(reason[...]))"
+            + (cause.map { "\n\($0.rawValue)" } ?? "")
     }
 
     /// Returns `nil` for an unknown activity.
     package init?(text: Substring) {
-        let words = text.split(separator: " ", maxSplits: 2)
+        let lines = text.split(separator: "\n")
+        let words = lines.first?.split(separator: " ", maxSplits: 2) ?? []
         guard words.count >= 2, let activity = Activity(rawValue: String(words[0])) else {
             return nil
         }
         self.init(
             activity, situation: Situation(rawValue: String(words[1])),
-            reason: Self.printable(words.dropFirst(2).first ?? ""))
+            reason: Self.printable(words.dropFirst(2).first ?? ""),
+            cause: lines.dropFirst().first.flatMap { Cause(rawValue: String($0)) })
     }
 
     private static func printable(_ text: Substring) -> String {

@@ -59,11 +59,10 @@ extension ClusterSurvey {
     /// Returns why a call to an endpoint has failed, or `nil` if its member may be down. The probes
     /// send no user, password or token.
     func mistake(at endpoint: String, _ error: GRPCStatus) async -> ConnectionMistake? {
-        if let known = ConnectionMistake(error: error.message) { return known }
-        if ["etcdserver:", "connection refused"].contains(where: error.message.contains) {
-            return nil
-        }
+        if error.message.contains("etcdserver:") { return nil }
         let origin = settings.origin(endpoint)
+        if let known = ConnectionMistake(at: origin, error: error.message) { return known }
+        if error.message.contains("connection refused") { return nil }
         let other = ConnectionMistake.withOtherScheme(origin)
         let isSecure = TLSRequirement.isSecure(origin)
         if isSecure, await serves(other, showingCertificate: false), await !hasTLS(origin) {

@@ -1,5 +1,8 @@
 //  Why an endpoint cannot be used, if the cause is not that its member is down.
 
+import EtcdHTTPClient
+import EtcdTLS
+
 /// A mismatch between the connection flags of `diagnose` and an endpoint. The cluster may be fine.
 enum ConnectionMistake: Sendable {
     case needsTLS
@@ -13,16 +16,18 @@ enum ConnectionMistake: Sendable {
     case unknownHost
     case noPort
 
-    /// Recognizes a mistake by the error of a call; `nil` if the error does not show one.
-    init?(error: String) {
-        let known: [(text: String, mistake: ConnectionMistake)] = [
-            ("signed by unknown authority", .unknownAuthority), ("x509: ", .serverCertificate),
-            ("tls: certificate required", .clientCertificate),
-            ("tls: bad certificate", .clientCertificate), ("no such host", .unknownHost),
-            ("no name server", .unknownHost), ("the endpoint has no port", .noPort),
-        ]
-        guard let match = known.first(where: { error.contains($0.text) }) else { return nil }
-        self = match.mistake
+    /// Recognizes a mistake without a probe; `nil` if there is no sign of one.
+    ///
+    /// - Parameter error: why a call to `origin` has failed before a member has responded.
+    init?(at origin: String, error: String) {
+        switch TLSFailure.Cause(of: error) {
+        case .unknownAuthority: self = .unknownAuthority
+        case .serverCertificate: self = .serverCertificate
+        case .alert: self = .clientCertificate
+        case _ where HostLookup.hasFailed(origin): self = .unknownHost
+        case _ where !missingPortHint(for: origin).isEmpty: self = .noPort
+        case .other, nil: return nil
+        }
     }
 
     /// Returns the origin with `http` instead of `https`, or the reverse.

@@ -163,9 +163,13 @@ package enum HealthcheckCommand {
             ).get()
         } catch {
             let text = "\(error)"
-            if text.contains("x509: ") { return .serverRejected(text) }
-            if text.contains("remote error: tls: ") { return .clientRejected(text) }
-            return (error as? HTTPClientError)?.kind == .closed ? .closed(text) : .unhealthy(text)
+            switch TLSFailure.Cause(of: text) {
+            case .unknownAuthority, .serverCertificate: return .serverRejected(text)
+            case .alert: return .clientRejected(text)
+            case .other, nil:
+                let isClosed = (error as? HTTPClientError)?.kind == .closed
+                return isClosed ? .closed(text) : .unhealthy(text)
+            }
         }
         let body = Bytes(Array(response.body.readableBytesView))
         let report = try? JSONValue.parse(body)

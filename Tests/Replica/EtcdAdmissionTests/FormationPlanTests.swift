@@ -71,6 +71,28 @@ struct FormationPlanTests {
         #expect(plan(0, returning).offer == nil)
     }
 
+    @Test("a wait names its cause if peers run with other data, or without any")
+    func causes() {
+        func cause(_ report: PeerReport?, origin: FormationPlan.Origin? = nil) -> MemberWait.Cause?
+        {
+            var first = plan(0, origin)
+            let step = first.nextStep(survey(report.map { [url(1): $0] } ?? [:]))
+            return if case .wait(.noMajority, _, let cause) = step { cause } else { nil }
+        }
+        #expect(cause(nil) == nil && cause(nil, origin: returning) == nil)
+        #expect(cause(PeerReport()) == .partlyEmpty)
+        #expect(cause(running(8), origin: returning) == .otherCluster)
+
+        func cause(ofQuorumWith report: PeerReport) -> MemberWait.Cause? {
+            Notice.noMajority([expected[1]], survey([url(1): report]), of: 7).cause
+        }
+        var empty = PeerReport()
+        empty.state = .empty
+        #expect(cause(ofQuorumWith: empty) == .partlyEmpty)
+        #expect(cause(ofQuorumWith: running(8)) == .otherCluster)
+        #expect(cause(ofQuorumWith: running(7)) == nil)
+    }
+
     @Test("if the peers are in two clusters, only a member that knows its cluster ID joins")
     func twoClusters() {
         let states = [url(1): running(8), url(2): running()]

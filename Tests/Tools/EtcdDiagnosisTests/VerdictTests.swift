@@ -1,12 +1,17 @@
 //  `diagnose` says only what it knows: good, bad and unchecked results stay apart.
 
 import EtcdDataDirectory
+import EtcdNet
 import EtcdProto
+import NIOCore
+import NIOPosix
 import RuntimeCore
 import TestSupport
 import Testing
 
 @testable import EtcdDiagnosis
+@testable import EtcdHTTPClient
+@testable import RuntimePosix
 
 @Suite("The verdict of diagnose", .oneAtATime)
 struct VerdictTests {
@@ -94,10 +99,16 @@ struct VerdictTests {
     }
 
     @Test("a mistyped endpoint is not a stopped member")
-    func mistakes() {
-        #expect(ConnectionMistake(error: "refused (the endpoint has no port)") == .noPort)
-        #expect(ConnectionMistake(error: "lookup etdc: no such host") == .unknownHost)
-        #expect(ConnectionMistake(error: "dial a:2379: connection refused") == nil)
+    func mistakes() async throws {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        _ = try await HostLookup.shared.result(for: "etdc", on: loop) {
+            .failure(HostAddresses.Failure(description: ""))
+        }.get()
+        #expect(ConnectionMistake(at: "http://etdc", error: "") == .unknownHost)
+        #expect(ConnectionMistake(at: "http://a", error: "refused") == .noPort)
+        #expect(ConnectionMistake(at: "http://a:2379", error: "refused") == nil)
+        let expired = "a: remote error: tls: expired certificate"
+        #expect(ConnectionMistake(at: "https://a", error: expired) == .clientCertificate)
     }
 
     @Test("the view from one side of a partition is not reported as the state of the cluster")
@@ -120,15 +131,18 @@ struct VerdictTests {
     @Test(
         "the step for no-majority fits its cause",
         arguments: [
-            (MemberWait.Activity.starting, "b is running, but has no data", "restore the same"),
-            (.forming, "a has been in a cluster before", "restore the same"),
-            (.starting, "b is in another cluster, c2", "#cluster-id-mismatch"),
-            (.joining, "a member of the cluster is down", "may have a quorum"),
-            (.starting, "connection refused", "start the other members"),
+            (MemberWait.Activity.starting, MemberWait.Cause?.some(.partlyEmpty), "", "the same"),
+            (.starting, .otherCluster, "", "#cluster-id-mismatch"),
+            (.starting, nil, "b: remote error: tls: bad certificate", "check the issuer"),
+            (.joining, nil, "a member of the cluster is down", "may have a quorum"),
+            (.starting, nil, "b is\nother-cluster", "start the other members"),
         ])
-    func step(activity: MemberWait.Activity, reason: String, advice: String) {
+    func step(
+        activity: MemberWait.Activity, cause: MemberWait.Cause?, reason: String, advice: String
+    ) throws {
+        let sent = MemberWait(activity, situation: .noMajority, reason: reason, cause: cause)
         var measured = Measurements()
-        measured.waiting = [("x:1", MemberWait(activity, situation: .noMajority, reason: reason))]
+        measured.waiting = [("x:1", try #require(MemberWait(text: sent.text[...])))]
         #expect(Diagnosis.findings(in: measured).first?.step?.contains(advice) == true)
     }
 

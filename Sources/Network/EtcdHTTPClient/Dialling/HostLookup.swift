@@ -11,11 +11,18 @@ package enum HostLookup {
     /// Returns a text for error messages if the latest DNS lookup of the host in `origin` has
     /// failed, or if a lookup is still in progress. Otherwise returns `nil`.
     package static func problem(of origin: String) -> String? {
-        guard case .tcp(let host, _, _)? = try? HTTPClientAddress(origin: origin),
-            let entry = shared[host]
-        else { return nil }
+        guard let host = host(of: origin), let entry = shared[host] else { return nil }
         if case .failure(let failure)? = entry.latest { return failure.description }
         return entry.waiting.isEmpty ? nil : "DNS lookup of \(host): no response yet"
+    }
+
+    /// Returns whether the latest DNS lookup of the host in `origin` has failed.
+    package static func hasFailed(_ origin: String) -> Bool {
+        if case .failure? = host(of: origin).flatMap({ shared[$0] })?.latest { true } else { false }
+    }
+
+    private static func host(of origin: String) -> String? {
+        if case .tcp(let host, _, _)? = try? HTTPClientAddress(origin: origin) { host } else { nil }
     }
 }
 

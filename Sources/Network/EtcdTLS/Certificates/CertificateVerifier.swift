@@ -217,7 +217,7 @@ private struct ChainSearch {
             }
         }
         if found.isEmpty {
-            throw failure ?? TLSError("x509: certificate signed by unknown authority\(hint)")
+            throw failure ?? TLSError(TLSFailure.unknownAuthority + hint)
         }
         return found
     }

@@ -5,6 +5,28 @@ import NIOCore
 import NIOSSL
 
 package enum TLSFailure {
+    /// Why an outgoing TLS connection has failed.
+    package enum Cause: Sendable {
+        case unknownAuthority
+        /// The server's certificate has another fault, such as its names or its dates.
+        case serverCertificate
+        /// The server has sent an alert, usually about the certificate of the client.
+        case alert
+        case other
+
+        /// Classifies an error that may have come from another process, by the prefixes that Go
+        /// and this module give to TLS errors. Returns `nil` for all other errors.
+        package init?(of error: String) {
+            let marks: [(text: String, cause: Cause)] = [
+                (TLSFailure.unknownAuthority, .unknownAuthority), ("x509: ", .serverCertificate),
+                ("remote error: tls: ", .alert), ("tls: ", .other),
+            ]
+            guard let mark = marks.first(where: { error.contains($0.text) }) else { return nil }
+            self = mark.cause
+        }
+    }
+
+    static let unknownAuthority = "x509: certificate signed by unknown authority"
     /// The other side has closed the connection.
     package static let end = "EOF"
 

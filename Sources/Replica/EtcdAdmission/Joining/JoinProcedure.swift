@@ -272,6 +272,7 @@ package struct JoinProcedure: Procedure {
             if situation != nil || status.situation == nil {
                 status.situation = situation
                 status.reason = reason
+                status.cause = nil
             }
         }
         if reason != lastReason {

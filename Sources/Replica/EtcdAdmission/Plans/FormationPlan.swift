@@ -13,7 +13,7 @@ import RuntimeCore
 package struct FormationPlan: Sendable {
     package enum Step: Sendable, Hashable {
         /// Ask the peers again; the text says why.
-        case wait(Situation, String)
+        case wait(Situation, String, MemberWait.Cause? = nil)
         /// Start as one of the initial members of a new cluster.
         case form(local: Member, members: [Member])
         /// Start as a member that the cluster lists, and that has never run.
@@ -98,12 +98,12 @@ package struct FormationPlan: Sendable {
         }
         if let newest { return join(newest.cluster, via: found.map(\.url)) }
         guard let offer else {
-            var text = "no member of its cluster responds at \(peers.joined(separator: ", "))"
-            if let other = survey.reports.first(where: { $0.cluster != nil }) {
-                text +=
-                    ", and \(other.url) is in another cluster"
+            let text = "no member of its cluster responds at \(peers.joined(separator: ", "))"
+            guard let other = survey.reports.first(where: { $0.cluster != nil }) else {
+                return .wait(.noMajority, text)
             }
-            return .wait(.noMajority, text)
+            return .wait(
+                .noMajority, "\(text), and \(other.url) is in another cluster", .otherCluster)
         }
         return form(as: offer.id, survey, previous: previous)
     }
@@ -142,11 +142,14 @@ package struct FormationPlan: Sendable {
             situation = .noMajority
         }
         guard problems.isEmpty else {
+            let hasUsedPeer = expected.compactMap { survey.reports[$0] }.contains {
+                $0.offer == nil && $0.cluster == nil
+            }
             return .wait(
                 situation,
                 "found no running cluster; check that --initial-cluster lists the current members. "
                     + "A new cluster bootstraps only when all of them run without data: "
-                    + problems.joined(separator: "; "))
+                    + problems.joined(separator: "; "), hasUsedPeer ? .partlyEmpty : nil)
         }
         guard members[0].name == name else {
             return .wait(

@@ -198,9 +198,10 @@ struct FirstStart: AdmissionState {
         try round.ask(.reportState)
         let message: Logger.Message = "waiting to bootstrap or join a cluster"
         switch plan.nextStep(try round.survey(plan.peers + round.callers)) {
-        case .wait(let situation, let reason):
-            return .wait(
-                milliseconds: Self.pauseMilliseconds, Notice(situation, message, reason: reason))
+        case .wait(let situation, let reason, let cause):
+            var notice = Notice(situation, message, reason: reason)
+            notice.cause = cause
+            return .wait(milliseconds: Self.pauseMilliseconds, notice)
         case .form(let own, let members):
             let transition = try round.create(.newCluster(local: own, initialMembers: members))
             round.local.logger.info(

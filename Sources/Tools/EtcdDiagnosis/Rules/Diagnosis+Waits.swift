@@ -1,6 +1,7 @@
 //  The rule about members that are running, but wait at startup and serve no clients yet.
 
 import EtcdDataDirectory
+import EtcdTLS
 
 extension Diagnosis {
     /// Reports the members that wait, sorted by the order of the cases of `Situation`. The operator
@@ -38,7 +39,7 @@ extension MemberWait {
             return "the member may only need more time, so run diagnose again in half a minute"
         }
         guard situation == .noMajority else { return situation?.step }
-        if reason.contains("tls: ") || reason.contains("x509: ") {
+        if TLSFailure.Cause(of: reason) != nil {
             return "check the issuer, names and dates of the certificates of this member and "
                 + "its peers; see tls.md#if-a-certificate-is-rejected"
         }
@@ -49,10 +50,10 @@ extension MemberWait {
             return "the other members have a quorum; check the peer URLs of this member, and its "
                 + "network"
         }
-        if reason.contains("is in another cluster") {
+        if cause == .otherCluster {
             return "find out which side has your keys; see troubleshooting.md#cluster-id-mismatch"
         }
-        if reason.contains("but has no data") || reason.contains("has been in a cluster before") {
+        if cause == .partlyEmpty {
             return "some members have data, and others are empty. After a restore, restore the "
                 + "same backup on the empty ones; otherwise, mount their volumes; see "
                 + "troubleshooting.md#no-majority"
