@@ -205,4 +205,25 @@ struct ForwardingTests {
             #expect(fixture.member.log.filter { $0 == keepAlivePath } == [keepAlivePath])
         }
     }
+
+    @Test("a range stream stays in the namespace, and needs a key")
+    func rangeStream() async throws {
+        try await ProxyFixture.run(
+            [
+                RangeRequest.streamingMethod.path: { call, message in
+                    let key = (try? RangeRequest(decoding: message))?.key ?? .empty
+                    let range = RangeResponse(kvs: [KeyValue(key: key, value: key)])
+                    call.send(RangeStreamResponse(rangeResponse: range))
+                    call.stream.finish()
+                }
+            ], change: { $0.namespace = "app/" }
+        ) { (fixture) async throws in
+            let stream = fixture.client.rangeStream(RangeRequest(key: Bytes("k")), until: nil)
+            let found = try await stream.next()?.rangeResponse?.kvs.first
+            #expect(found == KeyValue(key: Bytes("k"), value: Bytes("app/k")))
+            await #expect(throws: GRPCStatus(.invalidArgument, "etcdserver: key is not provided")) {
+                _ = try await fixture.client.rangeStream(RangeRequest(), until: nil).next()
+            }
+        }
+    }
 }

@@ -22,6 +22,9 @@ final class ForwardedKV: Sendable {
     private let isOrdered: Bool
     /// The highest revision of any response so far.
     private let latest = Atomic<Int64>(0)
+    /// The proxy rejects an empty key itself. With the prefix of a namespace, the members would
+    /// accept it.
+    private static let emptyKey = GRPCStatus(.invalidArgument, "etcdserver: key is not provided")
 
     init(
         _ forwarder: Forwarder, namespace: KeyNamespace, cache: RangeCache, isOrdered: Bool,
@@ -69,6 +72,7 @@ final class ForwardedKV: Sendable {
     @Sendable private func rangeStream(
         _ request: RangeRequest, _ call: ServerCall<RangeStreamResponse>
     ) {
+        if request.key.isEmpty { return call.fail(Self.emptyKey) }
         guard case .range(let request) = namespace.toCluster(.range(request)) else { return }
         forwarder.relay(request.streamingMethod, request, for: call) { response in
             guard let kvs = response.rangeResponse?.kvs else { return }
@@ -112,10 +116,7 @@ final class ForwardedKV: Sendable {
         _ request: RequestOp.Request, for call: ServerCall<Reply>,
         then body: @escaping (ResponseOp.Response) -> Void
     ) {
-        if request.key?.isEmpty == true {
-            // With the prefix of a namespace, the members would accept it.
-            return call.fail(GRPCStatus(.invalidArgument, "etcdserver: key is not provided"))
-        }
+        if request.key?.isEmpty == true { return call.fail(Self.emptyKey) }
         var touched = KeySpan.written(by: request)
         if case .txn(let txn) = request {
             // A client that has compared an outdated value must be able to read the current one.
