@@ -71,6 +71,9 @@ package final class ReadTransaction: Sendable {
         return BucketView(transaction: self, root: root, entryPage: page)
     }
 
+    /// Reports corruption whose page is unknown. The error names the root page.
+    package func report(_ reason: String) { report(meta.rootPage, reason) }
+
     func report(_ page: UInt64, _ reason: String) {
         live.report(.corrupted(path: path, page: page, reason: reason))
     }

@@ -75,6 +75,11 @@ package final class ReadView: Sendable {
         return .committed(value)
     }
 
+    /// Reports a record whose checksum is valid, but whose content is not, as corruption.
+    package func reportInvalidRecord(in bucket: Bucket) {
+        snapshot.report("the bucket '\(bucket.name.text)' has an invalid record")
+    }
+
     package func get(_ bucket: Bucket, key: Bytes) -> Bytes? {
         key.withUnsafeBytes { key in
             switch buffer.find(bucket.number, key) {

@@ -32,7 +32,8 @@ extension StoreReader: WatchHistory {
         let view = views.view()
         view.scan(StoreBuckets.key, from: start, to: end) { storedKey, record in
             guard let key = RevisionKey(storedKey), let fields = KeyValueFields(record) else {
-                return true
+                view.reportInvalidRecord(in: StoreBuckets.key)
+                return false
             }
             if revisions == 0 || key.revision.main != covered {
                 if revisions >= maxRevisions {
