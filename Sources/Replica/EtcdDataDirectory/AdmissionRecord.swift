@@ -155,11 +155,11 @@ extension AdmissionRecord {
         return text == withChecksum(content) ? AdmissionRecord(NamedLines(text: content)) : nil
     }
 
-    /// Replaces the file atomically and durably. Deletes it if the record is empty.
+    /// Replaces the file atomically and durably. Deletes it if the record is empty; the file
+    /// must then exist.
     func write(to directory: DataDirectory, in files: any FileSystem) throws(FileError) {
         let path = directory.admission
         if self == AdmissionRecord() {
-            if try files.info(path) == nil { return }
             try files.remove(path)
             return try files.syncDirectory(directory.member)
         }

@@ -121,6 +121,13 @@ struct FormationPlanTests {
         #expect(step(states).contains("replaces: \"\(expected[0].name)\""))
     }
 
+    @Test("a returning member starts as the voter that an operator has added in its place")
+    func replacedByHand() {
+        var report = running()
+        report.members[0] = Member(id: 9, peerURLs: [url(0)])
+        #expect(step([url(1): report], origin: returning).hasPrefix("start"))
+    }
+
     @Test("the ID of a member that has run is not reused, even if an old file still offers it")
     func usedID() {
         #expect(step([url(1): running()], origin: .empty(expected[0].id)).hasPrefix("join"))

@@ -19,18 +19,22 @@ struct JoinProcedureTests {
     private var procedure = Self.makeProcedure()
     private var outcome: JoinProcedure.Outcome?
 
-    private static func makeProcedure(replaces: String = "", record: Replacement? = nil)
-        -> JoinProcedure
-    {
-        let newcomer = Newcomer(
+    private static func makeProcedure(
+        replaces: String = "", record: Replacement? = nil, rejoin: Rejoin? = nil,
+        isDryRun: Bool = false
+    ) -> JoinProcedure {
+        var newcomer = Newcomer(
             name: "d", peerURLs: ["http://d:2380"], endpoints: ["http://a:2379"],
             replaces: replaces,
             promotes: true, maxLearners: 1, electionMilliseconds: 1_000)
+        newcomer.clusterID = rejoin?.clusterID
+        newcomer.isDryRun = isDryRun
         let local = LocalMember(
             AdmissionSettings(
                 directory: DataDirectory(root: "/data", walDirectory: ""), newcomer: newcomer),
             files: SimulatedDisk(), clock: ManualClock(), seed: 1, logger: .silent)
         local.status.withLock { $0.record.replacement = record }
+        local.status.withLock { $0.record.rejoin = rejoin }
         return JoinProcedure(newcomer, local)
     }
 
@@ -69,6 +73,36 @@ struct JoinProcedureTests {
         }
         #expect(error?.hasPrefix("--join http://a:2379: etcdserver: no leader: ") == true)
         #expect(procedure.wakeAt == nil)
+    }
+
+    /// Responds to the first survey with a cluster of one running member, whose cluster ID is 7.
+    private mutating func survey() -> [String] {
+        let members = [Member(id: 1, peerURLs: ["http://a:2380"], name: "a")]
+        let survey = JoinSurvey(
+            time: clock.monotonic(), cluster: RunningCluster(members: members, clusterID: 7),
+            leader: 1, reports: [1: PeerTraffic(member: 1, receivedBytes: [:])],
+            links: [1: PeerLink(outbound: true, inbound: true)])
+        _ = run() + run(.done)
+        return run(.survey(survey))
+    }
+
+    @Test(
+        "a member rejoins neither another cluster, nor one from which an operator has removed it",
+        arguments: [(8, "leads to another cluster"), (7, "permanently removed")]
+            as [(UInt64, String)])
+    mutating func rejoin(clusterID: UInt64, reason: String) {
+        procedure = Self.makeProcedure(
+            rejoin: Rejoin(formerID: 4, clusterID: clusterID, peerURLs: [], isLearner: false))
+        let requests = survey()
+        #expect(requests.isEmpty && error?.contains(reason) == true)
+    }
+
+    @Test("the dry run of a repair adds no member")
+    mutating func dryRun() {
+        procedure = Self.makeProcedure(isDryRun: true)
+        _ = survey()
+        let requests = run(.done)
+        #expect(requests.isEmpty && error?.contains("permanently removed") == true)
     }
 
     @Test("any other error ends the join at once")

@@ -102,6 +102,22 @@ struct StartPlanTests {
         #expect(disk["\(directory.wal)/0.tmp"] == nil)
     }
 
+    @Test("a WAL or a database that another process has locked does not count as corrupted")
+    func locked() throws {
+        try makeWAL()
+        try makeDatabase(applied: 30)
+        func expectLocked() {
+            let error = #expect(throws: BootstrapError.self) { try open() }
+            #expect(error?.situation == .locked && error?.corruption == nil)
+        }
+        let opened = try open()
+        expectLocked()
+        opened.wal.close()
+        let backend = try Backend.open(directory.database, in: disk)
+        expectLocked()
+        backend.close()
+    }
+
     @Test("entries that the database has applied count as committed")
     func lostCommitIndex() throws {
         try makeWAL()
@@ -111,6 +127,19 @@ struct StartPlanTests {
         opened.wal.close()
         try makeDatabase(applied: 31)
         #expect(try open().hardState.commit == 31)
+    }
+
+    @Test("a sole member rebuilds corrupted v2 keys from its WAL, instead of starting without them")
+    func corruptedV2Keys() throws {
+        try makeWAL()
+        try makeDatabase(applied: 22)
+        let backend = try Backend.open(directory.database, in: disk)
+        backend.put(V2KeysRecords.bucket, key: Bytes("status"), value: Bytes("damaged"))
+        try backend.commit()
+        backend.close()
+        let error = #expect(throws: BootstrapError.self) { try open() }
+        let corruption = try #require(error?.corruption)
+        #expect(RepairFiles(directory, in: disk).rebuilds(after: corruption))
     }
 
     @Test("a WAL without its last segment ends before the database")

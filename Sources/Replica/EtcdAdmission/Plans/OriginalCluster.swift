@@ -56,14 +56,13 @@ struct OriginalCluster: Sendable {
         }
         let directory = settings.directory
         let names = callers.map(\.title).joined(separator: ", ")
-        let log = directory.wal.hasPrefix(directory.member) ? "" : " and \(directory.wal)"
         notice = .otherData(
             against: callers,
             reason: "this member has bootstrapped a second cluster, with \(opened.dataSummary), "
                 + "but its address belongs to the cluster of \(names). Check that its volume is "
                 + "mounted. If its original data is lost, give up the writes to the second "
                 + "cluster: stop the member, move "
-                + "\(directory.member)\(log) aside, and start it with --initial-cluster-state "
+                + "\(directory.memberAndWAL) aside, and start it with --initial-cluster-state "
                 + "existing --initial-cluster \(list.joined(separator: ","))")
     }
 }

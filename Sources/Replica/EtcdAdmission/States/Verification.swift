@@ -102,11 +102,9 @@ struct Verification: AdmissionState {
             id != opened.clusterID
         else { return }
         let directory = round.settings.directory
-        let hasOwnWAL = !directory.wal.hasPrefix(directory.member)
         throw BootstrapError.settings(
             "--join: the data directory \(directory.root) belongs to a member of another cluster. "
-                + "To give up its keys and join, move "
-                + "\(directory.member)\(hasOwnWAL ? " and \(directory.wal)" : "") aside")
+                + "To give up its keys and join, move \(directory.memberAndWAL) aside")
     }
 
     /// Throws if the cluster has removed this member. A member that has joined but has received

@@ -113,8 +113,7 @@ extension Bootstrap {
         let applied: LogIndex
         do {
             guard let info = try fileSystem.info(directory.database), info.size > 0 else { return }
-            let backend = try Backend.openReadOnly(
-                path: directory.database, in: fileSystem, buckets: V3State.buckets)
+            let backend = try Backend.openReadOnly(directory.database, in: fileSystem)
             defer { backend.close() }
             applied = DatabaseRecords.appliedIndex(in: backend)
         } catch {
@@ -139,5 +138,20 @@ extension Bootstrap {
         where name.hasPrefix("db.tmp") || name.hasPrefix("tmp") {
             try fileSystem.remove("\(directory.snapshots)/\(name)")
         }
+    }
+}
+
+/// Opens the database of a member, with the buckets of `V3State` and the default settings.
+extension Backend {
+    static func open(_ path: String, in files: any FileSystem & Sendable) throws(BackendError)
+        -> Backend
+    {
+        try open(path: path, in: files, buckets: V3State.buckets, settings: Settings())
+    }
+
+    static func openReadOnly(_ path: String, in files: any FileSystem & Sendable)
+        throws(BackendError) -> Backend
+    {
+        try openReadOnly(path: path, in: files, buckets: V3State.buckets)
     }
 }

@@ -29,8 +29,7 @@ extension Bootstrap {
         }
         if let version = logged?.settled { return version }
         // Ignore errors here. The startup opens the database again later, and reports them then.
-        let backend = try? Backend.openReadOnly(
-            path: directory.database, in: fileSystem, buckets: V3State.buckets)
+        let backend = try? Backend.openReadOnly(directory.database, in: fileSystem)
         defer { backend?.close() }
         // A restored database has the version of its backup, until the new WAL sets one.
         if let backend, let version = DatabaseRecords.clusterVersion(in: backend)?.settled {

@@ -34,6 +34,11 @@ package struct DataDirectory: Sendable, Hashable {
     /// The file of `BackupRecord`.
     var backupRecord: String { "\(root)/member/backup-line" }
 
+    /// Whether the WAL is outside of `member`.
+    var hasSeparateWAL: Bool { !"\(wal)/".hasPrefix("\(member)/") }
+    /// The directories with all files of the member, for a message.
+    package var memberAndWAL: String { hasSeparateWAL ? "\(member) and \(wal)" : member }
+
     /// Throws `.locked` if another process has locked a database or a WAL segment. Ignores all
     /// other errors, which the caller meets again when it uses the files.
     package func checkUnlocked(in files: any FileSystem) throws(FileError) {

@@ -257,7 +257,7 @@ struct StoredDatabase {
         -> Bool
     {
         guard let info = try fileSystem.info(path), info.size > 0 else { return false }
-        let backend = try Backend.openReadOnly(path: path, in: fileSystem, buckets: V3State.buckets)
+        let backend = try Backend.openReadOnly(path, in: fileSystem)
         defer { backend.close() }
         read(backend)
         if let corruption = backend.views.corruption { throw corruption }

@@ -55,7 +55,7 @@ package struct StorageMismatch: Error, Sendable, CustomStringConvertible {
     private static func problem(ofDatabase path: String, in files: any FileSystem & Sendable)
         -> String?
     {
-        let backend = try? Backend.openReadOnly(path: path, in: files, buckets: V3State.buckets)
+        let backend = try? Backend.openReadOnly(path, in: files)
         defer { backend?.close() }
         return backend?.check().first.map { "\(path) is corrupted: \($0)" }
     }

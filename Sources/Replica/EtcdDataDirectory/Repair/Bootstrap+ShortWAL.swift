@@ -58,9 +58,7 @@ extension Bootstrap {
     ) throws -> Snapshot {
         // The v2 keys since the last snapshot are only in the WAL.
         _ = try replay(directory, into: directory.database, in: fileSystem)
-        let backend = try Backend.open(
-            path: directory.database, in: fileSystem, buckets: V3State.buckets,
-            settings: Backend.Settings())
+        let backend = try Backend.open(directory.database, in: fileSystem)
         defer { backend.close() }
         let database = StoredDatabase(backend)
         let metadata = SnapshotMetadata(

@@ -62,8 +62,7 @@ package struct MisplacedWAL: Sendable {
     private static func appliedIndex(
         of directory: DataDirectory, in files: any FileSystem & Sendable
     ) -> LogIndex? {
-        let backend = try? Backend.openReadOnly(
-            path: directory.database, in: files, buckets: V3State.buckets)
+        let backend = try? Backend.openReadOnly(directory.database, in: files)
         defer { backend?.close() }
         return backend.map { DatabaseRecords.appliedIndex(in: $0) }
     }

@@ -55,9 +55,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
         let isDatabaseCorrupted = isDatabaseCorrupted || recorded == .database
         var database: StoredDatabase?
         var isIntact = false
-        if let backend = try? Backend.openReadOnly(
-            path: directory.database, in: fileSystem, buckets: V3State.buckets)
-        {
+        if let backend = try? Backend.openReadOnly(directory.database, in: fileSystem) {
             database = StoredDatabase(backend)
             isIntact = !isDatabaseCorrupted && backend.check().isEmpty
             backend.close()

@@ -29,11 +29,13 @@ package struct RepairFiles: Sendable {
     package var busErrorMark: String { "\(directory.member)/bus-error" }
     /// The path at which the database of a peer is received. A startup deletes any file there.
     package var receivedDatabase: String { "\(directory.snapshots)/db.tmp.repair" }
-    /// The folder to which the last repair has moved files; `nil` if it has moved none.
+    /// The folders to which the last repair has moved files, for a message; `nil` if it has moved
+    /// none. A WAL on another volume stays on that volume, so there may be several.
     package var lastAside: String? {
         let folders =
             [aside] + [directory.wal, directory.snapshots].map { "\($0)/damaged/\(record.count)" }
-        return folders.first { (try? files.info($0)) != nil }
+        let used = folders.filter { (try? files.info($0)) != nil }
+        return used.isEmpty ? nil : used.joined(separator: " and ")
     }
     private var aside: String { aside(record.count) }
 
@@ -131,9 +133,9 @@ package struct RepairFiles: Sendable {
         let database = databaseBytes ?? (try? files.info(directory.database))?.size ?? 0
         let log = 2 * segmentBytes
         let needs =
-            directory.wal.hasPrefix(directory.member)
-            ? [(directory.root, min(database, .max - log) + log)]
-            : [(directory.root, database), (directory.wal, log)]
+            directory.hasSeparateWAL
+            ? [(directory.root, database), (directory.wal, log)]
+            : [(directory.root, min(database, .max - log) + log)]
         for (path, needed) in needs {
             guard let free = files.availableBytes(at: path), free < needed else { continue }
             return "the volume of \(path) has \(SizeText.text(free)) of free space, and the new "
@@ -152,9 +154,7 @@ package struct RepairFiles: Sendable {
             corruption.evidence == .unreadable || record.isInterruptedRebuild(corruption),
             let log = StartPlan.wholeWAL(of: directory, in: files)
         else { return false }
-        guard
-            let backend = try? Backend.openReadOnly(
-                path: directory.database, in: files, buckets: V3State.buckets)
+        guard let backend = try? Backend.openReadOnly(directory.database, in: files)
         else { return true }
         defer { backend.close() }
         return !StoredDatabase(backend).isAhead(of: log.entries)
@@ -204,14 +204,14 @@ package struct RepairFiles: Sendable {
     /// `StorageMismatch`: the applied index of these releases counts only v3 writes, so waiting may
     /// not help.
     package func checkReceived(member: MemberID) throws {
-        let backend = try openReceived()
+        let backend = try Backend.openReadOnly(receivedDatabase, in: files)
         defer { backend.close() }
         if let fault = backend.check().first { throw BackendError.corrupt(fault) }
-        guard StoredDatabase(backend).cluster.member(member) != nil else {
+        let database = StoredDatabase(backend)
+        guard database.cluster.member(member) != nil else {
             throw BootstrapError(description: "the received database has no member \(member)")
         }
         let snapshots = try? WAL.validSnapshots(fileSystem: files, directory: directory.wal)
-        let database = StoredDatabase(backend)
         guard let newest = snapshots?.map(\.index).max(), database.applied < newest else { return }
         let reason = "it has not applied entry \(newest) yet"
         if database.recordsTerm { throw BootstrapError(description: reason) }
@@ -291,8 +291,7 @@ package struct RepairFiles: Sendable {
                     + "the member with --join. Nothing was changed.")
         }
         if let lack = lackOfRoom(segmentBytes: Limits.walSegmentBytes) {
-            throw BootstrapError(
-                description: "\(lack). Nothing was changed.")
+            throw BootstrapError(description: "\(lack). Nothing was changed.")
         }
         let own = origin.members.first { $0.id == origin.localID } ?? memberBeforeRemoval()
         var rejoin = Rejoin(
@@ -358,9 +357,7 @@ package struct RepairFiles: Sendable {
 
     /// Marks `receivedDatabase` as a copy, and returns its applied index.
     private func markReceived() throws(BackendError) -> LogIndex {
-        let backend = try Backend.open(
-            path: receivedDatabase, in: files, buckets: V3State.buckets,
-            settings: Backend.Settings())
+        let backend = try Backend.open(receivedDatabase, in: files)
         defer { backend.close() }
         LineageRecord.markCopy(backend)
         try backend.commit()
@@ -372,19 +369,12 @@ package struct RepairFiles: Sendable {
     /// Copies the v2 keys from the corrupted database into the received one, if they are readable.
     /// If the peers run etcd, the corrupted database may have the only copy of them.
     private func keepV2Keys() throws {
-        guard
-            let old = try? Backend.openReadOnly(
-                path: directory.database, in: files, buckets: V3State.buckets)
-        else { return }
+        guard let old = try? Backend.openReadOnly(directory.database, in: files) else { return }
         defer { old.close() }
         guard (try? V2KeysRecords.load(from: old)) != nil, old.views.corruption == nil else {
             return
         }
         try V2KeysRecords.keep(of: old, in: receivedDatabase)
-    }
-
-    private func openReceived() throws(BackendError) -> Backend {
-        try Backend.openReadOnly(path: receivedDatabase, in: files, buckets: V3State.buckets)
     }
 
     private func begin(

@@ -33,10 +33,7 @@ extension RepairOrigin {
     /// running.
     package init(_ directory: DataDirectory, in files: any FileSystem & Sendable) {
         var database: StoredDatabase?
-        var dataSummary = DataSummary()
-        if let backend = try? Backend.openReadOnly(
-            path: directory.database, in: files, buckets: V3State.buckets)
-        {
+        if let backend = try? Backend.openReadOnly(directory.database, in: files) {
             let stored = StoredDatabase(backend)
             let record = LineageRecord(in: backend)
             if backend.views.corruption == nil {
@@ -50,30 +47,25 @@ extension RepairOrigin {
             // The database may be that of another cluster.
             (cluster, log) = Remedy.salvage(directory, nil, in: files)
         }
-        let applied = database?.applied ?? 0
+        applied = database?.applied ?? 0
         dataSummary.end = LogEnd(
             term: log.hardState.term, index: log.entries.last?.index ?? applied)
         dataSummary.lastTerm =
             database.flatMap { $0.recordsTerm ? $0.appliedTerm : nil } ?? 0
         dataSummary.changedAt = Timeline(path: directory.times, in: files).lastChange?.time ?? 0
-        let members = cluster.applying(log.entries, upTo: LogIndex(UInt64.max)).members
+        members = cluster.applying(log.entries, upTo: LogIndex(UInt64.max)).members
         let record = RepairFiles(directory, in: files).record
-        let wasVoter =
+        wasVoter =
             members.contains { $0.id == log.localID && !$0.isLearner }
             || record.rejoin.map { !$0.isLearner } ?? (record.replacement != nil)
-        self.init(
-            localID: log.localID, clusterID: log.clusterID,
-            members: members, wasVoter: wasVoter,
-            dataSummary: dataSummary, applied: applied)
+        localID = log.localID
+        clusterID = log.clusterID
     }
 
     /// Reads the whole database, and completes `dataSummary` if it is intact.
     package mutating func countKeys(in directory: DataDirectory, _ files: any FileSystem & Sendable)
     {
-        guard
-            let backend = try? Backend.openReadOnly(
-                path: directory.database, in: files, buckets: V3State.buckets)
-        else { return }
+        guard let backend = try? Backend.openReadOnly(directory.database, in: files) else { return }
         defer { backend.close() }
         guard let reader = try? MVCCStore.open(backend: backend).reader,
             backend.views.corruption == nil

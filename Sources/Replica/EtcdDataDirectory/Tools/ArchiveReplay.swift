@@ -45,8 +45,7 @@ package final class ArchiveReplay {
     package init(
         _ path: String, in fileSystem: any FileSystem & Sendable, rules: ArchiveSegment.Rules
     ) throws {
-        let backend = try Backend.open(
-            path: path, in: fileSystem, buckets: V3State.buckets, settings: Backend.Settings())
+        let backend = try Backend.open(path, in: fileSystem)
         let cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
         do {
             let applied = DatabaseRecords.appliedIndex(in: backend)

@@ -34,9 +34,7 @@ extension Bootstrap {
             if let database {
                 try write(database.committedSnapshot(), to: copy.database, in: fileSystem)
             }
-            let copied = try Backend.open(
-                path: copy.database, in: fileSystem, buckets: V3State.buckets,
-                settings: Backend.Settings())
+            let copied = try Backend.open(copy.database, in: fileSystem)
             if includesV3 {
                 DatabaseRecords.replaceMembership(with: Cluster(), in: copied)
             } else {
@@ -55,8 +53,7 @@ extension Bootstrap {
         _ source: DataDirectory, in fileSystem: any FileSystem & Sendable
     ) throws -> Backend {
         do throws(BackendError) {
-            return try Backend.openReadOnly(
-                path: source.database, in: fileSystem, buckets: V3State.buckets)
+            return try Backend.openReadOnly(source.database, in: fileSystem)
         } catch {
             guard case .file(let file) = error, file.kind == .locked else { throw error }
             throw BootstrapError(
@@ -117,7 +114,6 @@ extension Bootstrap {
             let count = try part.withUnsafeMutableBytes {
                 try image.readImage(at: offset, into: $0)
             }
-            if count == 0 { break }
             try output.write(Array(part.prefix(count)), at: offset)
             ProcessedBytes.add(count)
             offset += count
@@ -153,9 +149,7 @@ private struct SourceState {
     private init(_ source: DataDirectory, _ withV2Keys: Bool, _ fileSystem: any FileSystem) throws {
         let files = Snapshotter(fileSystem: fileSystem, directory: source.snapshots)
         let snapshot = try files.loadNewest(recordedIn: source.wal).file
-        let start = WALSnapshot(
-            index: snapshot?.metadata.index ?? 0, term: snapshot?.metadata.term ?? 0,
-            confState: snapshot?.metadata.confState)
+        let start = snapshot.map { WALSnapshot($0.metadata) } ?? WALSnapshot(index: 0, term: 0)
         var keys: (status: V2KeysStatus, store: Bytes)?
         if withV2Keys {
             // A follower records a received snapshot before it replaces its database.

@@ -19,9 +19,7 @@ extension Bootstrap {
     package static func replay(
         _ source: DataDirectory, into database: String, in fileSystem: any FileSystem & Sendable
     ) throws -> ReadableWAL {
-        let backend = try Backend.open(
-            path: database, in: fileSystem, buckets: V3State.buckets,
-            settings: Backend.Settings())
+        let backend = try Backend.open(database, in: fileSystem)
         defer { backend.close() }
         let log = ReadableWAL(source, for: StoredDatabase(backend), in: fileSystem)
         // Even a database with the last entry lacks the v2 keys since the last snapshot.

@@ -31,9 +31,7 @@ extension Bootstrap {
             confState: ConfState(voters: initialMembers.map(\.id)),
             index: LogIndex(UInt64(initialMembers.count)), term: 1)
         do {
-            let backend = try Backend.open(
-                path: directory.database, in: fileSystem, buckets: V3State.buckets,
-                settings: Backend.Settings())
+            let backend = try Backend.open(directory.database, in: fileSystem)
             defer { backend.close() }
             let cluster = Cluster(members: initialMembers)
             DatabaseRecords.replaceMembership(with: cluster, in: backend)
@@ -54,9 +52,7 @@ extension Bootstrap {
                 release: .etcd35, vote: initialMembers[0].id, segmentBytes: segmentBytes)
             defer { opened.wal.close() }
             try opened.snapshotter.save(Snapshot(metadata: metadata, data: data))
-            try opened.wal.saveSnapshot(
-                WALSnapshot(
-                    index: metadata.index, term: metadata.term, confState: metadata.confState))
+            try opened.wal.saveSnapshot(WALSnapshot(metadata))
             return corruption
         } catch let error as BootstrapError {
             throw error

@@ -1,6 +1,7 @@
 //  How a repair changes the data directory, and what a crash during the repair leaves.
 
 import EtcdBackend
+import EtcdLease
 import EtcdMembership
 import EtcdProto
 import EtcdWAL
@@ -30,11 +31,14 @@ struct RepairTests {
         #expect(!known.isBeyond(LogEnd(term: 4, index: 9)))
     }
 
-    private func makeDatabase(_ path: String, applied: LogIndex, on disk: SimulatedDisk) throws {
+    private func makeDatabase(
+        _ path: String, applied: LogIndex, version: String? = nil, on disk: SimulatedDisk
+    ) throws {
         let backend = try Backend.open(
             path: path, in: disk, buckets: V3State.buckets, settings: Backend.Settings())
         DatabaseRecords.setApplied(applied, 2, ConfState(), in: backend)
-        DatabaseRecords.replaceMembership(with: Cluster(members: members), in: backend)
+        DatabaseRecords.replaceMembership(
+            with: Cluster(members: members, version: version), in: backend)
         try backend.commit()
         backend.close()
     }
@@ -65,6 +69,113 @@ struct RepairTests {
         }
         try files.giveUp(at: 0)
         #expect(files.record.rejoin?.isLearner == (isLearner && !replacesVoter))
+    }
+
+    /// Creates the WAL of member 1, which has voted for itself in term 1.
+    private func makeWAL(_ directory: DataDirectory, members: [Member], on disk: SimulatedDisk)
+        throws -> WAL
+    {
+        try Bootstrap.createWAL(
+            directory, in: disk, localID: 1, clusterID: 7, initialMembers: members,
+            release: .etcd37, vote: 1, segmentBytes: 4_096
+        ).wal
+    }
+
+    @Test("a WAL on another volume is moved aside on that volume, and messages name the place")
+    func otherVolume() throws {
+        let disk = SimulatedDisk()
+        let directory = DataDirectory(root: "/data", walDirectory: "/data/member-wal")
+        #expect(directory.memberAndWAL == "/data/member and /data/member-wal")
+        try makeWAL(directory, members: members, on: disk).close()
+        try makeDatabase(directory.database, applied: 3, on: disk)
+        let name = try #require(try disk.list(directory.wal).first { $0.hasSuffix(".wal") })
+        let segment = try disk.contents(of: "\(directory.wal)/\(name)")
+        // The first rename of each file would cross volumes.
+        var tried: Set<String> = []
+        disk.intercept = { operation in
+            guard operation.kind == .rename, operation.path.hasPrefix(directory.wal) else {
+                return nil
+            }
+            return tried.insert(operation.path).inserted ? .other : nil
+        }
+        let files = RepairFiles(directory, in: disk)
+        try files.giveUp(at: 0)
+        disk.intercept = nil
+        disk.losePower()
+        #expect(disk["/data/member-wal/damaged/1/\(name)"] == segment)
+        #expect(files.lastAside == "/data/member/damaged/1 and /data/member-wal/damaged/1")
+        // A second request finds no files, and keeps the way back to the cluster.
+        try files.giveUp(at: 0)
+        #expect(files.record.rejoin?.peerURLs == ["http://m2:1", "http://m3:1"])
+        try Bootstrap.create(
+            directory, in: disk, localID: 4, clusterID: 7, initialMembers: [], segmentBytes: 4_096
+        ).wal.close()
+    }
+
+    @Test("a member without peers or without free space keeps its files", arguments: [false, true])
+    func cannotGiveUp(isAlone: Bool) throws {
+        let disk = SimulatedDisk()
+        try makeWAL(directory, members: isAlone ? [members[0]] : members, on: disk).close()
+        if !isAlone { disk.capacity = disk.usedBytes + 100_000 }
+        let files = RepairFiles(directory, in: disk)
+        let error = #expect(throws: BootstrapError.self) { try files.giveUp(at: 0) }
+        #expect(error?.description.contains(isAlone ? "no other members" : "free space") == true)
+        #expect(try Bootstrap.hasWAL(directory, in: disk))
+        #expect(files.record == AdmissionRecord())
+    }
+
+    @Test("a WAL continues only from a database ahead of it, in its term and without a vote")
+    func continuedWAL() throws {
+        let disk = SimulatedDisk()
+        try makeWAL(directory, members: members, on: disk).close()
+        #expect(throws: BootstrapError.self) {
+            try Bootstrap.continueWAL(of: directory, in: disk, segmentBytes: 4_096)
+        }
+        try makeDatabase(directory.database, applied: 9, version: "3.7.0", on: disk)
+        _ = try Bootstrap.continueWAL(of: directory, in: disk, segmentBytes: 4_096)
+        let state = try StartPlan(directory, in: disk).contents.hardState
+        #expect(state == HardState(term: 2, vote: MemberID.none, commit: 9))
+    }
+
+    @Test(
+        "entries that a snapshot of the leader has replaced do not stand in for its lost file",
+        arguments: ["3.5.0", "3.7.0"])
+    func replacedEntries(version: String) throws {
+        let disk = SimulatedDisk()
+        let wal = try makeWAL(directory, members: members, on: disk)
+        try wal.append(entries: [Entry(term: 1, index: 4)], hardState: nil, mustSync: true)
+        try wal.saveSnapshot(
+            WALSnapshot(index: 4, term: 2, confState: ConfState(voters: [1, 2, 3])))
+        try wal.append(
+            entries: [], hardState: HardState(term: 2, vote: 2, commit: 4), mustSync: true)
+        wal.close()
+        try makeDatabase(directory.database, applied: 4, version: version, on: disk)
+        if version == "3.5.0" {
+            #expect(throws: (any Error).self) { _ = try StartPlan(directory, in: disk) }
+        } else {
+            let plan = try StartPlan(directory, in: disk)
+            #expect(plan.isSnapshotRebuilt && plan.contents.entries.isEmpty)
+        }
+    }
+
+    @Test("a fetched database is rejected if it lacks the member, or fails a checksum")
+    func fetchedDatabase() throws {
+        let disk = SimulatedDisk()
+        try makeWAL(directory, members: members, on: disk).close()
+        let files = RepairFiles(directory, in: disk)
+        try makeDatabase(files.receivedDatabase, applied: 9, on: disk)
+        let value = [UInt8](repeating: 7, count: 10_000)
+        let backend = try Backend.open(files.receivedDatabase, in: disk)
+        backend.put(Lessor.bucket, key: Bytes("key"), value: Bytes(value))
+        try backend.commit()
+        backend.close()
+        try files.checkReceived(member: 1)
+        #expect(throws: BootstrapError.self) { try files.checkReceived(member: 4) }
+        var content = try disk.contents(of: files.receivedDatabase)
+        let place = try #require(content.firstRange(of: value.prefix(16))?.lowerBound)
+        content[place] ^= 1
+        disk[files.receivedDatabase] = content
+        #expect(throws: BackendError.self) { try files.checkReceived(member: 1) }
     }
 
     /// Cuts the power at each operation of `change` in turn, and checks the next start. The WAL has
