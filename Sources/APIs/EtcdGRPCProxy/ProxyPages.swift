@@ -27,10 +27,6 @@ struct ProxyPages: HTTPHandler {
         ownHealth = SharedPage(isLarge: false) { .health(await checks.proxyFault()) }
     }
 
-    func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
-        .ignore
-    }
-
     func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {
         func respond(_ page: SharedPage.Content) {
             responder.respond(status: page.status, headers: page.headers, body: page.body)

@@ -61,8 +61,6 @@ package final class ProxyHandler: HTTPHandler {
         crossOrigins = CORSPolicy(settings.crossOrigins)
     }
 
-    package var grpcHandler: (any GRPCServerHandler)? { nil }
-
     package func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
         isForwarded(head) ? .collect(maximum: settings.bodyBytesMax) : .ignore
     }
@@ -202,12 +200,6 @@ package struct ProxyMetricsHandler: HTTPHandler {
     private let page: SharedPage
 
     package init(page: @escaping @Sendable () -> [UInt8]) { self.page = SharedPage(metrics: page) }
-
-    package var grpcHandler: (any GRPCServerHandler)? { nil }
-
-    package func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
-        .ignore
-    }
 
     package func handle(
         _ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder

@@ -122,12 +122,6 @@ package final class ExpectedDelivery: Sendable {
 struct WaitingProbes: HTTPHandler {
     let local: LocalMember
 
-    func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
-        -> HTTPBodyPlan
-    {
-        .ignore
-    }
-
     func handle(
         _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
     ) {
@@ -149,12 +143,6 @@ struct WaitingProbes: HTTPHandler {
 struct WaitHandler: HTTPHandler {
     let local: LocalMember
 
-    func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
-        -> HTTPBodyPlan
-    {
-        .ignore
-    }
-
     func handle(
         _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
     ) {
@@ -173,12 +161,6 @@ package final class LocalSocketHandler: HTTPHandler {
 
     /// Passes `/health` to this handler whenever the member serves clients.
     package func serveHealth(with handler: any HTTPHandler) { probes.withLock { $0 = handler } }
-
-    package func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
-        -> HTTPBodyPlan
-    {
-        .ignore
-    }
 
     package func handle(
         _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder

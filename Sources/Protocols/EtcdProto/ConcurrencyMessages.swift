@@ -11,11 +11,6 @@ package struct LockRequest: ProtobufMessage {
 
     package init() {}
 
-    package init(name: Bytes = .empty, lease: Int64 = 0) {
-        self.name = name
-        self.lease = lease
-    }
-
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "name", &name)
         visitor.field(2, "lease", &lease)
@@ -49,10 +44,6 @@ package struct UnlockRequest: ProtobufMessage {
     package var key = Bytes.empty
 
     package init() {}
-
-    package init(key: Bytes = .empty) {
-        self.key = key
-    }
 
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "key", &key)
@@ -102,12 +93,6 @@ package struct CampaignRequest: ProtobufMessage {
 
     package init() {}
 
-    package init(name: Bytes = .empty, lease: Int64 = 0, value: Bytes = .empty) {
-        self.name = name
-        self.lease = lease
-        self.value = value
-    }
-
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "name", &name)
         visitor.field(2, "lease", &lease)
@@ -144,11 +129,6 @@ package struct ProclaimRequest: ProtobufMessage {
 
     package init() {}
 
-    package init(leader: LeaderKey? = nil, value: Bytes = .empty) {
-        self.leader = leader
-        self.value = value
-    }
-
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "leader", &leader)
         visitor.field(2, "value", &value)
@@ -169,10 +149,6 @@ package struct LeaderRequest: ProtobufMessage {
     package var name = Bytes.empty
 
     package init() {}
-
-    package init(name: Bytes = .empty) {
-        self.name = name
-    }
 
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "name", &name)
@@ -206,10 +182,6 @@ package struct ResignRequest: ProtobufMessage {
     package var leader: LeaderKey?
 
     package init() {}
-
-    package init(leader: LeaderKey? = nil) {
-        self.leader = leader
-    }
 
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "leader", &leader)

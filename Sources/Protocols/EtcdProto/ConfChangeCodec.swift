@@ -40,19 +40,6 @@ extension ConfChange.Kind {
 }
 
 extension ConfChangeV2 {
-    package var encoded: [UInt8] {
-        var output: [UInt8] = []
-        output.appendField(1, transition.rawValue)
-        for change in changes {
-            var single: [UInt8] = []
-            single.appendField(1, change.kind.rawValue)
-            single.appendField(2, change.node.rawValue)
-            output.appendField(2, Bytes(single))
-        }
-        if !context.isEmpty { output.appendField(3, context) }
-        return output
-    }
-
     package init(decoding bytes: Bytes) throws(ProtobufError) {
         var change = ConfChangeV2()
         var reader = ProtobufReader(bytes)

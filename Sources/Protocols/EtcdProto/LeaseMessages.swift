@@ -244,11 +244,6 @@ package struct LeaseLeasesResponse: ProtobufMessage {
 
     package init() {}
 
-    package init(header: ResponseHeader? = nil, leases: [LeaseStatus] = []) {
-        self.header = header
-        self.leases = leases
-    }
-
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "header", &header)
         visitor.field(2, "leases", &leases)

@@ -179,11 +179,6 @@ package struct HashResponse: ProtobufMessage {
 
     package init() {}
 
-    package init(header: ResponseHeader? = nil, hash: UInt32 = 0) {
-        self.header = header
-        self.hash = hash
-    }
-
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "header", &header)
         visitor.field(2, "hash", &hash)

@@ -40,10 +40,6 @@ extension ProtobufMessage {
 
     package func write(_ writer: inout MessageWriter) { show(to: &writer) }
 
-    package func write(into buffer: UnsafeMutableRawBufferPointer) {
-        MessageWriter.fill(buffer) { write(&$0) }
-    }
-
     package static func read(_ json: JSONValue) throws(ProtobufJSONError) -> Self {
         var message = Self()
         guard var reader = try MessageJSONReader(json) else { return message }

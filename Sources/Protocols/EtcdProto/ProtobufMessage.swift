@@ -34,8 +34,6 @@ package protocol ProtobufMessage: Sendable, Hashable {
     static func decode(stored bytes: Bytes) throws(ProtobufError) -> Self
     /// The size of the binary form in bytes.
     func measure() -> Int
-    /// Writes the binary form into a buffer of exactly `measure()` bytes.
-    func write(into buffer: UnsafeMutableRawBufferPointer)
     static func read(_ json: JSONValue) throws(ProtobufJSONError) -> Self
     static func read(protoJSON json: JSONValue) throws(ProtoJSONFlaw) -> Self
     func writeJSON(into output: inout [UInt8])

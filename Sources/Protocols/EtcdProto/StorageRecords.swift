@@ -25,17 +25,8 @@ package struct WALRecord: Sendable, Hashable {
         self.data = data
     }
 
-    package var encodedSize: Int {
-        ProtobufSize.field(1, kind.rawValue) + ProtobufSize.field(2, UInt64(crc))
-            + (data.isEmpty ? 0 : ProtobufSize.field(3, count: data.count))
-    }
-
-    package func encode(into output: inout [UInt8]) {
-        encode(followedBy: .empty, into: &output)
-    }
-
     /// Appends the encoding of this record, with `rest` appended to its data.
-    package func encode(followedBy rest: Bytes, into output: inout [UInt8]) {
+    package func encode(followedBy rest: Bytes = .empty, into output: inout [UInt8]) {
         output.appendField(1, kind.rawValue)
         output.appendField(2, UInt64(crc))
         if data.isEmpty, rest.isEmpty { return }

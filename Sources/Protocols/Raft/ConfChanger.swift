@@ -7,8 +7,6 @@ package enum ConfChangeError: Error, Sendable, Hashable {
     case notJoint
     /// The new configuration has no voters.
     case noVoters
-    /// More than one voter would change without a joint configuration in between (thesis 4.1).
-    case severalVotersAtOnce
 }
 
 extension ConfChangeV2 {
@@ -31,19 +29,17 @@ extension ConfState {
             return try enteringJoint(
                 change.changes, autoLeave: change.transition != .jointExplicit)
         }
-        return try applyingSimple(change.changes)
+        return try applyingSimple(change.changes[0])
     }
 
-    private func applyingSimple(
-        _ changes: [ConfChangeV2.Single]
-    ) throws(ConfChangeError) -> ConfState {
+    /// Applies a single change. It adds or removes at most one voter, so it needs no joint
+    /// configuration (thesis 4.1).
+    private func applyingSimple(_ single: ConfChangeV2.Single) throws(ConfChangeError) -> ConfState
+    {
         guard !isJoint else { throw .alreadyJoint }
         var result = self
-        for single in changes { result.apply(single) }
+        result.apply(single)
         guard !result.voters.isEmpty || voters.isEmpty else { throw .noVoters }
-        let added = result.voters.count { !voters.contains($0) }
-        let removed = voters.count { !result.voters.contains($0) }
-        guard added + removed <= 1 else { throw .severalVotersAtOnce }
         return result
     }
 

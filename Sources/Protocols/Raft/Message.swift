@@ -78,7 +78,7 @@ package struct SnapshotMetadata: Sendable, Hashable {
 /// The state of the state machine after applying the entries up to `metadata.index`; `data` is
 /// opaque to this module. It is a class so that `Message` and `Ready`, which both have a field for
 /// it, stay small.
-package final class Snapshot: Sendable, Hashable {
+package final class Snapshot: Sendable, Equatable {
     package let metadata: SnapshotMetadata
     package let data: Bytes
 
@@ -90,12 +90,10 @@ package final class Snapshot: Sendable, Hashable {
     package static func == (left: Snapshot, right: Snapshot) -> Bool {
         left.metadata == right.metadata && left.data == right.data
     }
-
-    package func hash(into hasher: inout Hasher) { hasher.combine(metadata) }
 }
 
 /// A message between members, or from a member to itself.
-package struct Message: Sendable, Hashable {
+package struct Message: Sendable, Equatable {
     package enum Kind: UInt64, Sendable, CaseIterable {
         case hup = 0
         case beat = 1

@@ -89,8 +89,6 @@ extension ConfState {
     package func hasOnlyVoter(_ id: MemberID) -> Bool {
         voters.count == 1 && voters[0] == id && votersOutgoing.isEmpty
     }
-
-    func contains(_ id: MemberID) -> Bool { isVoter(id) || learners.contains(id) }
 }
 
 extension [MemberID] {

@@ -245,7 +245,6 @@ package struct RawNode: ~Copyable {
     package mutating func takeMessages() -> [Message] { exchange(&core.messages, with: []) }
 
     // Single values, for callers that read them often.
-    package var id: MemberID { core.id }
     package var raftState: RaftState { core.raftState }
     package var isLeader: Bool { core.raftState == .leader }
     package var leader: MemberID { core.leader }

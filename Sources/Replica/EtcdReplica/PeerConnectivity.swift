@@ -32,11 +32,6 @@ package protocol PeerConnectivity: Sendable {
 }
 
 extension PeerConnectivity {
-    package func link(to id: MemberID) -> PeerLink? { nil }
-    package func v2Keys(of id: MemberID) -> PeerV2Keys { .unknown }
-    package func release(of id: MemberID) -> SemanticVersion? { nil }
-    package func lineage(of id: MemberID) -> LineageID? { nil }
-
     /// Returns the peers that ran etcd when they were last connected, with their releases.
     package func etcdPeers(in members: MemberDirectory) -> [(
         member: Member, release: SemanticVersion

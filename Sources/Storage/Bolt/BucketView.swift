@@ -141,24 +141,6 @@ package struct BucketView: Sendable {
 
     package func makeCursor() -> Cursor { Cursor(self) }
 
-    /// Calls `body` with keys and values in order, from `start` until it returns false or the key
-    /// `end` is reached (nil: the end of the bucket).
-    package func scan(
-        from start: Bytes, to end: Bytes? = nil,
-        _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
-    ) {
-        var cursor = makeCursor()
-        withExtendedLifetime(transaction) {
-            var isThere = start.withUnsafeBytes { cursor.seek($0) }
-            while isThere {
-                let key = cursor.key
-                if let end, end.withUnsafeBytes({ KeyOrder.compare(key, $0) >= 0 }) { return }
-                if !cursor.isBucket, !body(key, cursor.value) { return }
-                isThere = cursor.next()
-            }
-        }
-    }
-
     var rootPage: Page? {
         switch root {
         case .page(let page):

@@ -19,9 +19,6 @@ struct KeyReference: Sendable {
     }
 
     var pointer: UnsafeRawPointer { UnsafeRawPointer(bitPattern: address)! }
-    var buffer: UnsafeRawBufferPointer {
-        UnsafeRawBufferPointer(start: UnsafeRawPointer(bitPattern: address), count: count)
-    }
 
     static func compare(_ left: KeyReference, _ right: KeyReference) -> Int {
         KeyOrder.compare(left.pointer, left.count, right.pointer, right.count)

@@ -64,7 +64,7 @@ package final class WriteTransaction {
     /// Changes the keys of one bucket, while the transaction is open.
     package struct BucketWriter {
         fileprivate let transaction: WriteTransaction
-        fileprivate let tree: Tree
+        let tree: Tree
 
         /// From now on, fills pages of this bucket to 90 %, for keys that arrive in order.
         package func setSequentialFill() { tree.isSequential = true }
@@ -93,16 +93,6 @@ package final class WriteTransaction {
     package func writer(of bucket: Bytes) -> BucketWriter {
         precondition(phase == .open)
         return BucketWriter(transaction: self, tree: existing(bucket))
-    }
-
-    /// Returns the value, including changes of this transaction.
-    package func get(_ bucket: Bytes, key: Bytes) -> Bytes? {
-        precondition(phase == .open)
-        guard !key.isEmpty else { return nil }
-        return key.withUnsafeBytes { key in
-            guard let entry = existing(bucket).find(key), !entry.isBucket else { return nil }
-            return Bytes(Array(entry.value))
-        }
     }
 
     /// Makes the commit move these pages towards the start of the file, as far as there are free
@@ -140,9 +130,7 @@ package final class WriteTransaction {
     ///
     /// - Returns: the fsyncs, which must be passed to `Database.finish` before the next
     ///   transaction; `nil` for a commit without changes.
-    package func commitUnsynced(finished: (CommitPart) -> Void = { _ in }) throws(BoltError)
-        -> PendingSync?
-    {
+    package func commitUnsynced(finished: (CommitPart) -> Void) throws(BoltError) -> PendingSync? {
         guard let sync = try write(finished) else { return nil }
         finished(.writing)
         phase = .ended

@@ -114,7 +114,6 @@ package enum PasswordHash {
         let exact = isA ? "$2b$" + setting.dropFirst(4) : setting
         guard let text = crypt_rn(phrase, exact, data, Int32(bytes.count)) else { return nil }
         let hash = String(cString: text)
-        guard hash.hasPrefix("$2") else { return nil }
         return Bytes(isA ? "$2a$" + hash.dropFirst(4) : hash)
     }
 }

@@ -100,8 +100,9 @@ extension Backend {
             throw .defragmentationAbandoned("the database was replaced or closed in the meantime")
         }
         job.run()
-        let copy = try takeCopy(of: job)
+        guard let outcome = job.takeOutcome() else { throw .defragmentationRunning }
         self.job = nil
+        let copy = try outcome.get()
         do throws(BackendError) {
             try job.catchUp(copy)
             try replace(with: copy, at: job.temporaryPath, pending: view.buffer)
@@ -119,21 +120,5 @@ extension Backend {
     package func abandonDefragment() {
         job?.abandon()
         job = nil
-    }
-
-    private func takeCopy(of job: DefragmentJob) throws(BackendError) -> Database {
-        switch job.takeOutcome() {
-        case .running:
-            throw .defragmentationRunning
-        case .failed(let error):
-            self.job = nil
-            throw error
-        case .copied(let box):
-            self.job = nil
-            guard let database = box.take() else {
-                throw .defragmentationAbandoned("it was cancelled")
-            }
-            return database
-        }
     }
 }

@@ -213,7 +213,7 @@ package final class Backend {
         syncing = nil
         sync.run()
         try withDatabaseErrors { () throws(BoltError) in try database.finish(sync.pending) }
-        lastCommit[.writing] += sync.nanoseconds
+        lastCommit.set(.writing, to: lastCommit.writing + sync.nanoseconds)
         afterCommit?(lastCommit)
     }
 
@@ -285,7 +285,7 @@ package final class Backend {
             var start = clock.monotonic()
             let sync = try end(transaction) { part in
                 let end = clock.monotonic()
-                times[part] = end.nanoseconds(since: start)
+                times.set(part, to: end.nanoseconds(since: start))
                 start = end
             }
             lastCommit = times

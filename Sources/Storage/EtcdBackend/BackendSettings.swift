@@ -55,20 +55,11 @@ extension Backend {
 
         package var total: UInt64 { merging + placing + writing }
 
-        subscript(part: CommitPart) -> UInt64 {
-            get {
-                switch part {
-                case .merging: merging
-                case .placing: placing
-                case .writing: writing
-                }
-            }
-            set {
-                switch part {
-                case .merging: merging = newValue
-                case .placing: placing = newValue
-                case .writing: writing = newValue
-                }
+        mutating func set(_ part: CommitPart, to nanoseconds: UInt64) {
+            switch part {
+            case .merging: merging = nanoseconds
+            case .placing: placing = nanoseconds
+            case .writing: writing = nanoseconds
             }
         }
     }

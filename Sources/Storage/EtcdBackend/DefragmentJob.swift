@@ -16,20 +16,13 @@ package final class DefragmentJob: Sendable {
     /// The maximum number of passes over new commits before the owner applies the rest.
     private static let roundsMax = 8
 
-    enum Outcome {
-        case running
-        case failed(BackendError)
-        case copied(DatabaseBox)
-    }
-
     private enum Phase {
         /// The job has not begun. The value is the state to copy.
         case waiting(ReadTransaction)
         case running
         case copied(DatabaseBox)
         case failed(BackendError)
-        /// Cancelled, or completed by the owner.
-        case over
+        case cancelled
     }
 
     let journal: DefragmentJournal
@@ -72,26 +65,21 @@ package final class DefragmentJob: Sendable {
 
     // MARK: Called by the owner
 
-    /// Returns the result of `run`. The first call after a successful run hands the copy to the
-    /// caller, and ends the job.
-    func takeOutcome() -> Outcome {
-        phase.withLock { phase in
-            switch phase {
-            case .waiting, .running: return .running
-            case .failed(let error): return .failed(error)
-            case .over: return .failed(.defragmentationAbandoned("it was cancelled"))
-            case .copied(let box):
-                phase = .over
-                return .copied(box)
-            }
+    /// Returns the result of `run`, or `nil` if there is none yet. The caller then owns the copy,
+    /// and must not use this method again.
+    func takeOutcome() -> Result<Database, BackendError>? {
+        switch phase.withLock({ $0 }) {
+        case .waiting, .running, .cancelled: return nil
+        case .failed(let error): return .failure(error)
+        case .copied(let box): return box.take().map { .success($0) }
         }
     }
 
     /// Cancels the job. If it is running, it ends early and deletes its file.
     func abandon() {
-        journal.close()
+        journal.removeAll()
         let box = phase.withLock { phase -> DatabaseBox? in
-            defer { phase = .over }
+            defer { phase = .cancelled }
             if case .copied(let box) = phase { return box }
             return nil
         }
@@ -129,7 +117,7 @@ package final class DefragmentJob: Sendable {
 
     private var isAbandoned: Bool {
         phase.withLock { phase in
-            if case .over = phase { true } else { false }
+            if case .cancelled = phase { true } else { false }
         }
     }
 

@@ -15,7 +15,6 @@ final class DefragmentJournal: Sendable {
     private struct State {
         var entries: [Entry] = []
         var bytes = 0
-        var isClosed = false
         var isOverfull = false
     }
 
@@ -28,7 +27,7 @@ final class DefragmentJournal: Sendable {
     /// and `take` fails from now on.
     func append(_ buffer: WriteBuffer, bytes: Int) {
         state.withLock { state in
-            if state.isClosed || state.isOverfull { return }
+            if state.isOverfull { return }
             state.entries.append(Entry(buffer: buffer, bytes: bytes))
             state.bytes += bytes
             if state.bytes > bytesMax {
@@ -56,10 +55,5 @@ final class DefragmentJournal: Sendable {
         return entries
     }
 
-    func close() {
-        state.withLock { state in
-            state.isClosed = true
-            state.entries = []
-        }
-    }
+    func removeAll() { state.withLock { $0.entries = [] } }
 }

@@ -29,7 +29,6 @@ struct OrderedWrites: Sendable {
     private(set) var blocks: [[Write]] = []
     private(set) var count = 0
 
-    var isEmpty: Bool { count == 0 }
     var start: Position { Position(block: 0, index: 0) }
 
     /// Returns the write at `position`, or `nil` at the end.

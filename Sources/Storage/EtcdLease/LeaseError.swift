@@ -5,8 +5,6 @@ package enum LeaseError: Error, Sendable, Hashable, CustomStringConvertible {
     case notFound
     case exists
     case ttlTooLarge
-    /// Only the primary, which is the lessor of the leader, can process the request.
-    case notPrimary
     /// The database contains data that no etcd release writes; the text says what and where.
     case corrupt(String)
 
@@ -15,7 +13,6 @@ package enum LeaseError: Error, Sendable, Hashable, CustomStringConvertible {
         case .notFound: "requested lease not found"
         case .exists: "lease already exists"
         case .ttlTooLarge: "too large lease TTL"
-        case .notPrimary: "not a primary lessor"
         case .corrupt(let reason): "the database is corrupted: \(reason)"
         }
     }

@@ -242,26 +242,17 @@ package final class WAL {
     /// durably: a crash must not leave a mixture of this attempt and the next one.
     private func rollBack(_ count: Int) throws(WALError) {
         let file = tail.segment.file
-        let path = tail.segment.path
+        let zeros = [UInt8](repeating: 0, count: max(0, min(count, tail.fileBytes - tail.offset)))
         do throws(FileError) {
             if try file.size() > tail.fileBytes { try file.truncate(to: tail.fileBytes) }
-        } catch {
-            throw fail(error, path)
-        }
-        do throws(FileError) {
-            let end = min(tail.offset + count, tail.fileBytes)
-            if end > tail.offset {
-                try file.write([UInt8](repeating: 0, count: end - tail.offset), at: tail.offset)
-            }
-        } catch {
-            // Some file systems need free space even to overwrite: remove the allocated rest
-            // instead.
-            do throws(FileError) {
+            if !zeros.isEmpty, (try? file.write(zeros, at: tail.offset)) == nil {
+                // Some file systems need free space even to overwrite: remove the allocated rest
+                // instead.
                 try file.truncate(to: tail.offset)
-            } catch {
-                throw fail(error, path)
+                tail.fileBytes = tail.offset
             }
-            tail.fileBytes = tail.offset
+        } catch {
+            throw fail(error, tail.segment.path)
         }
         hasUnsynced = true
         try sync()

@@ -37,6 +37,4 @@ extension ToolError {
         default: self.init("\(error)")
         }
     }
-
-    init(_ error: BootstrapError) { self.init(error.description) }
 }

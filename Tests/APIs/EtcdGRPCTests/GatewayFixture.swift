@@ -77,7 +77,8 @@ final class GatewayFixture {
         return sink.map { (responder, $0) }
     }
 
-    private func begin(
+    /// Sends a request without running the member.
+    func begin(
         _ path: String, _ headers: [(String, String)], method: String, body: String
     ) -> (RecordingResponder, (any HTTPBodySink)?) {
         let head = GatewayFixture.head(method, path, headers)

@@ -7,12 +7,15 @@ import EtcdRequests
 import EtcdStateMachine
 import HTTPTestSupport
 import LoneMember
+import NIOCore
+import NIOEmbedded
 import Protobuf
 import RuntimeCore
 import TestSupport
 import Testing
 
 @testable import EtcdGRPC
+@testable import EtcdReplica
 
 /// The content of the store after calls of locks and elections.
 struct RecipeFixture {
@@ -166,5 +169,19 @@ struct RecipeFixture {
         let none = fixture.gateway.post("/v3/lock/unlock", "{}")
         #expect(none.status == 500)
         #expect(none.body.contains("etcdserver: key is not provided"))
+    }
+
+    @Test("after a timeout the key remains, because the client's retry receives the lock with it")
+    func timesOut() throws {
+        let fixture = try RecipeFixture(leases: [1])
+        let member = fixture.gateway.member
+        let (response, _) = fixture.gateway.begin(
+            "/v3/lock/lock", [], method: "POST", body: #"{"name":"bA==","lease":"1"}"#)
+        member.loop.advanceTime(by: .minutes(1))
+        #expect(response.body == GatewayFixture.error(14, "etcdserver: request timed out"))
+        #expect(member.registry.count == 0)
+        member.run()
+        #expect(try fixture.contents() == ["l/1"])
+        #expect(fixture.isOwned(fixture.lock("l", lease: 1), key: "l/1"))
     }
 }

@@ -19,9 +19,7 @@ import struct NIOHTTP1.HTTPHeaders
 @testable import EtcdRequests
 @testable import EtcdStateMachine
 
-struct FakePeers: PeerConnectivity, SelfStatisticsSource, LeaderStatisticsSource, MetricsSource {
-    func activeSince(_ id: MemberID) -> Instant? { nil }
-
+struct FakePeers: SelfStatisticsSource, LeaderStatisticsSource, MetricsSource {
     var selfStatistics: SelfStatistics {
         let start = ManualClock.start.wall
         return SelfStatistics(
@@ -80,7 +78,7 @@ final class Fixture {
         status.publish(leadsUndisputed: true)
         handler = RequestHandler(
             replica, consensus: consensus, apply: apply,
-            pools: BlockingWorkPools(background), connectivity: FakePeers())
+            pools: BlockingWorkPools(background), connectivity: SimulatedConnectivity())
         dispatchers = ReplyDispatchers([loop])
         var services = HTTPServices(
             handler: handler, dispatchers: dispatchers, ownStatistics: FakePeers(),

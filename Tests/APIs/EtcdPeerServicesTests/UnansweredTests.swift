@@ -78,4 +78,14 @@ struct UnansweredTests {
         #expect(replica.registry.count == 0)
         try await loops.shutdown()
     }
+
+    @Test("a follower reports the same error for a promotion as the leader")
+    func promotionErrors() {
+        let errors: [ServerError] = [
+            .memberNotFound(0), .memberNotLearner, .learnerNotReady, .timeout, .tooManyRequests,
+        ]
+        for error in errors {
+            #expect(ServerError(relayed: PeerServiceError(promotion: error)) == error)
+        }
+    }
 }

@@ -16,8 +16,8 @@ private struct AnyRequest: Sendable {
     init<Message: ProtobufMessage>(_ type: Message.Type) {
         decode = { bytes in
             guard let message = try? Message.decode(bytes) else { return }
-            var copy = [UInt8](repeating: 0, count: message.measure())
-            copy.withUnsafeMutableBytes { message.write(into: $0) }
+            var copy = [UInt8]()
+            message.encode(into: &copy)
             let again = try? Message.decode(Bytes(copy))
             promise(again == message, "\(Message.messageName) is another after writing")
             var json: [UInt8] = []

@@ -148,9 +148,14 @@ enum DatabaseFuzzing {
         for name in state.bucketNames {
             guard let bucket = state.bucket(name) else { continue }
             var values: [Bytes: Bytes] = [:]
-            bucket.scan(from: .empty) { key, value in
-                values[Bytes(Array(key))] = Bytes(Array(value))
-                return bucket.value(of: key) != nil
+            var cursor = bucket.makeCursor()
+            var isThere = Bytes.empty.withUnsafeBytes { cursor.seek($0) }
+            while isThere {
+                if !cursor.isBucket {
+                    values[Bytes(Array(cursor.key))] = Bytes(Array(cursor.value))
+                    if bucket.value(of: cursor.key) == nil { break }
+                }
+                isThere = cursor.next()
             }
             content[name] = values
         }

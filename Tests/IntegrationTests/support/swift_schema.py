@@ -109,11 +109,8 @@ class Schema:
         return rows_of([(number, name.strip('"')) for number, name in calls if name != '"other"'], types)
 
     def codec(self, owner, text):
-        """Returns the fields that a codec writes, with the types as which it reads them."""
-        if owner == "ConfChangeV2.Single":
-            text += "".join(re.findall(r"single\.append.*\n", self.texts["ConfChangeV2"])).replace("change.", "")
-        output = "single" if owner == "ConfChangeV2.Single" else "output"
-        written = rf"(?:for \w+ in (\w+) {{[^}}]*?)?{output}\.append(?:Field|Header)\(([^,]*),\s*(?:\w+: |\w+\()?(\w*)"
+        """Returns the fields that a codec writes, with the types as which it reads them. Some codecs only read."""
+        written = r"(?:for \w+ in (\w+) {[^}]*?)?output\.append(?:Field|Header)\(([^,]*),\s*(?:\w+: |\w+\()?(\w*)"
         names = [(number, plain(sequence or value)) for sequence, number, value in re.findall(written, text)]
         numbers, types = dict(names), {}
         for number, statements in decoder_cases(text):
@@ -122,7 +119,7 @@ class Schema:
                 r"([\w.]+)\((?:decoding|rawValue|number):", r"(UInt32)\(", r"reader\.(\w+)"))
             kind = next((kind for swift in candidates if (kind := self.resolve(owner, swift)) != "?"), "?")
             types[number] = "repeated " * (".append(" in statements) + kind
-            if number in numbers:
+            if number in numbers or not numbers:
                 names += [(number, plain(name)) for name in re.findall(r"(\w+)(?: = |\.append\()", statements)[-1:]]
         return rows_of(names, types)
 

@@ -118,7 +118,7 @@ struct SessionTests {
             let holder = Task {
                 try await Session.run(client, seconds: 600) { (session) throws(GRPCStatus) in
                     let lock = try await Lock(Bytes("name"), in: session)
-                    _ = try await lock.acquire()
+                    _ = try await lock.acquire { _ in }
                     try await lock.hold { () throws(GRPCStatus) in try await untilCancelled() }
                 }
             }

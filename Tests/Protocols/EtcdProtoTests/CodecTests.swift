@@ -246,7 +246,8 @@ struct PayloadTests {
             transition: .jointExplicit,
             changes: [.init(kind: .addLearnerNode, node: 3), .init(kind: .removeNode, node: 1)],
             context: Bytes("x"))
-        #expect(try ConfChangeV2(decoding: Bytes(joint.encoded)) == joint)
+        let encoded: Bytes = [8, 2, 18, 4, 8, 3, 16, 3, 18, 4, 8, 1, 16, 1, 26, 1, 0x78]
+        #expect(try ConfChangeV2(decoding: encoded) == joint)
     }
 }
 

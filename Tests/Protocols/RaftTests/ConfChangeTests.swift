@@ -153,4 +153,27 @@ struct ConfChangeTests {
         #expect(newer.context == Bytes("c"))
         #expect(try ConfState(voters: [1]).applying(newer).learners == [4])
     }
+
+    @Test("only a member outside the configuration removes the last voter, as etcd 3.3 does")
+    func lastVoter() {
+        let removal = ConfChangeText.parse("-1")
+        let kept = Bench(1, voters: [1]).member.node.applyConfChange(removal, at: 1)
+        #expect(kept?.voters == [1])
+        let forced = Bench(2, voters: [1]).member
+        _ = forced.node.applyConfChange(removal, at: 1)
+        let replaced = forced.node.applyConfChange(ConfChangeText.parse("+2"), at: 2)
+        #expect(replaced?.voters == [2])
+    }
+
+    @Test(
+        "a snapshot is ignored unless its configuration has this member",
+        arguments: [1, 4] as [UInt64])
+    func snapshotForAnotherMember(voter: UInt64) {
+        let bench = Bench()
+        let metadata = SnapshotMetadata(
+            confState: ConfState(voters: [MemberID(voter), 2]), index: 5, term: 1)
+        bench.step(Message(.snapshot, from: 2, term: 1, snapshot: Snapshot(metadata: metadata)))
+        let expected: LogIndex = voter == 1 ? 5 : 0
+        #expect(bench.status.lastIndex == expected)
+    }
 }

@@ -2,6 +2,7 @@
 
 import EtcdBackend
 import EtcdMembership
+import EtcdProto
 import EtcdV2Store
 import Raft
 import RuntimeCore
@@ -81,6 +82,33 @@ struct ReceivedV2KeysTests {
         record.status.outdate()
         V2KeysRecords.put(record, in: backend)
         #expect(throws: V2KeysCorruption.self) { _ = try V2KeysRecords.keys(in: backend) }
+    }
+
+    @Test("a flipped bit in the saved status is noticed")
+    func corruptedStatus() throws {
+        let backend = emptyV3State(on: SimulatedDisk()).backend
+        try save("v", lastChange: 20, index: 40, applied: 40, in: backend)
+        let intact = try #require(backend.get(V2KeysRecords.bucket, key: Bytes("status"))).array
+        for bit in 0..<intact.count * 8 {
+            var status = intact
+            status[bit / 8] ^= UInt8(1) << (bit % 8)
+            backend.put(V2KeysRecords.bucket, key: Bytes("status"), value: Bytes(status))
+            #expect(throws: V2KeysCorruption.self) { _ = try V2KeysRecords.load(from: backend) }
+        }
+    }
+
+    @Test("an unreadable copy in an entry or a snapshot leaves the keys as they are")
+    func unreadableCopy() {
+        var member = V2Member()
+        member.apply(.version37, .put("a", "1"), .suspend)
+        let truncated = Bytes(Array(member.state.save().dropLast(10)))
+        for store in [truncated, Bytes(Gzip.compressed(truncated))] {
+            member.apply(.v2Keys(.content(store: store, term: 1)))
+        }
+        #expect(member.fixture.replica.status.applied == 5)
+        let snapshot = Snapshot(metadata: SnapshotMetadata(index: 9, term: 1), data: truncated)
+        #expect(throws: RestoreError.self) { _ = try member.state.restore(snapshot).get() }
+        #expect(!member.state.isWritable && member.state.peek(Bytes("/1/a")) == Bytes("1"))
     }
 
     @Test("an empty copy in a downgraded cluster is not current", arguments: [true, false])

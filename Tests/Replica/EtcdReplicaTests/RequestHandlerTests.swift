@@ -1,5 +1,6 @@
 //  Requests rejected before they reach the Raft log, and the errors of timeouts.
 
+import EtcdAuth
 import EtcdMembership
 import EtcdProto
 import Raft
@@ -46,12 +47,15 @@ struct RequestHandlerTests {
         #expect(fixture.handler.writeFault == nil)
     }
 
-    @Test("a backlog stops new watch streams, but no reads")
+    @Test("a backlog stops writes and new watch streams, but no reads")
     func backlogs() {
         let fixture = ReplicaFixture()
         fixture.replica.status.publish(term: 1, committed: 1_000_000)
         #expect(
             rejection(fixture.handler.reads.linearizableBarrier(address: fixture.address())) == nil)
+        let put = fixture.handler.kv.put(
+            PutRequest(key: Bytes("a")), context: CallContext(), address: fixture.address())
+        #expect(rejection(put) == .tooManyRequests)
         fixture.replica.status.publish(watchBacklog: Limits.roleQueueMax)
         #expect(
             rejection(fixture.handler.watches.openStream(address: fixture.address()))
@@ -185,6 +189,59 @@ struct RequestHandlerTests {
         #expect(rejection(result) == expected)
     }
 
+    @Test("a learner is not promoted if the started voters would be no quorum")
+    func promotions() {
+        func error(started: [UInt64], silent: [UInt64]) -> ServerError? {
+            let learner = Member(id: 9, peerURLs: ["http://learner:1"], isLearner: true)
+            let fixture = ReplicaFixture(
+                members: Self.members(started: started, silent: silent) + [learner])
+            fixture.follow(1)
+            let result = fixture.handler.cluster.promoteMember(9, address: fixture.address())
+            for case .promote(_, _, let error) in fixture.consensus.messages { return error }
+            return rejection(result)
+        }
+        #expect(error(started: [1, 2], silent: [3]) == nil)
+        #expect(error(started: [1], silent: [2, 3]) == .notEnoughStartedMembers)
+    }
+
+    // The apply role does not check who has proposed a compaction or a lease.
+    @Test("with authentication, only an administrator compacts, and only a user has leases")
+    func permissions() {
+        let fixture = ReplicaFixture()
+        var role = fixture.replica.makeApplyRole(v3: fixture.v3)
+        let entries: [Entry] = [
+            .v3(.authUserAdd(AuthUserAddRequest(name: "root")), at: 1),
+            .v3(.authRoleAdd(AuthRoleAddRequest(name: "root")), at: 2),
+            .v3(.authUserGrantRole(AuthUserGrantRoleRequest(user: "root", role: "root")), at: 3),
+            .v3(.authEnable(AuthEnableRequest()), at: 4),
+        ]
+        run(&role, at: 0, [.entries(entries)])
+        let (handler, address) = (fixture.handler, fixture.address())
+        func compact(as user: String) -> ServerError? {
+            let context = CallContext(commonName: user)
+            return rejection(
+                handler.kv.compact(
+                    CompactionRequest(revision: 1), context: context, address: address))
+        }
+        #expect(compact(as: "u") == .auth(.permissionDenied))
+        let grant = handler.leases.grant(
+            LeaseGrantRequest(ttl: 60, id: 7), context: CallContext(), address: address)
+        #expect(rejection(grant) == .auth(.userEmpty))
+        let revocation = handler.leases.revoke(
+            LeaseRevokeRequest(id: 7), context: CallContext(), address: address)
+        #expect(rejection(revocation) == .auth(.userEmpty))
+        #expect(fixture.consensus.proposals.isEmpty)
+        #expect(compact(as: "root") == nil)
+    }
+
+    @Test("one linearizable range at any depth makes a transaction wait", arguments: [true, false])
+    func nestedRead(isSerializable: Bool) {
+        let range = RangeRequest(key: Bytes("a"), serializable: isSerializable)
+        let inner = TxnRequest(success: [RequestOp(request: .range(range))])
+        let request = TxnRequest(success: [RequestOp(request: .txn(inner))])
+        #expect(RequestChecks.isSerializable(request) == isSerializable)
+    }
+
     @Test("the leader ends a downgrade with a request without a version")
     func downgradeEnds() throws {
         let fixture = ReplicaFixture()
@@ -207,6 +264,8 @@ struct RequestHandlerTests {
         let start = ManualClock.start.monotonic
         #expect(fixture.handler.proposer.timeoutError(start: start) == .timeout)
         #expect(fixture.handler.requestTimeoutMilliseconds == 7_000)
+        fixture.follow(2)
+        #expect(fixture.handler.proposer.timeoutError(start: start) == .timeoutDueToConnectionLost)
         fixture.replica.status.publishStopping()
         #expect(fixture.handler.proposer.timeoutError(start: start) == .stopped)
     }

@@ -21,6 +21,9 @@ private struct Peers: PeerConnectivity {
     var keys: [MemberID: PeerV2Keys]
 
     func activeSince(_ id: MemberID) -> Instant? { nil }
+    func link(to id: MemberID) -> PeerLink? { nil }
+    func release(of id: MemberID) -> SemanticVersion? { nil }
+    func lineage(of id: MemberID) -> LineageID? { nil }
     func v2Keys(of id: MemberID) -> PeerV2Keys { keys[id] ?? .unknown }
 }
 

@@ -8,7 +8,7 @@ package import EtcdRequests
 package import EtcdStateMachine
 import Logging
 import Raft
-import RuntimeCore
+package import RuntimeCore
 package import TestSupport
 
 /// Returns the v3 state of a member's first start.
@@ -23,6 +23,13 @@ package func emptyV3State(
             cluster: Cluster(), settings: settings, random: RandomSource(seed: 1))
     } catch {
         preconditionFailure("cannot create an empty v3 state: \(error)")
+    }
+}
+
+extension BlockingWorkPools {
+    /// Uses one pool for all kinds of work.
+    package init(_ pool: any BackgroundPool) {
+        self.init(passwords: pool, scans: pool, reads: pool, coldReads: pool)
     }
 }
 

@@ -53,6 +53,7 @@ package final class SimulatedConnectivity: PeerConnectivity {
 
     package func set(_ id: MemberID, _ instant: Instant?) { since.withLock { $0[id] = instant } }
     package func activeSince(_ id: MemberID) -> Instant? { since.withLock { $0[id] } }
+    package func link(to id: MemberID) -> PeerLink? { nil }
     package func v2Keys(of id: MemberID) -> PeerV2Keys {
         reported.withLock { $0[id]?.keys ?? .unknown }
     }

@@ -155,6 +155,19 @@ import Testing
         #expect(database.check() == [])
     }
 
+    @Test("the image of a file without checksums can be sent and opened")
+    func imageWithoutChecksums() throws {
+        let source = try GoldenTests.open("bbolt-4096")
+        try send(source)
+        let disk = SimulatedDisk(["/db": try image(of: source.readTransactions.pin())])
+        let copy = try Database.open(path: "/db", in: disk)
+        #expect(!copy.readTransactions.pin().hasChecksums)
+        #expect(copy.check() == [])
+        #expect(
+            contents(of: copy.readTransactions.pin()) == contents(of: source.readTransactions.pin())
+        )
+    }
+
     @Test("a scrub of a real file between commits and their fsyncs finds nothing")
     func noFalseAlarm() throws {
         let directory = TemporaryDirectory()
@@ -170,7 +183,7 @@ import Testing
             _ = changes.apply(100, to: transaction, &model)
             if changes.random.oneIn(8) { changes.empty(transaction, &model) }
             transaction.relocate(changes.tail(of: database))
-            let sync = try transaction.commitUnsynced()
+            let sync = try transaction.commitUnsynced(finished: { _ in })
             try scrub.advance(by: 20_000, in: database.readTransactions.pin())
             if let sync { try database.finish(sync) }
             if scrub.isComplete {

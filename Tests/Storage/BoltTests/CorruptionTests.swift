@@ -151,4 +151,39 @@ import Testing
         database.close()
         #expect(throws: BoltError.self) { _ = try Database.open(path: "/db", in: disk) }
     }
+
+    @Test(
+        "the check names what is wrong with a page, and a scan is complete or reports it",
+        arguments: [
+            (false, 10, 0, "a branch without children"), (false, 20, 0, "a key of 0 bytes"),
+            (false, 20, 0xFFFF, "outside of the page"), (false, 24, 0xFFFF, "outside of the file"),
+            (true, 10, 0, "an empty leaf"), (true, 28, 0xFFFF, "outside of the page"),
+        ] as [(Bool, Int, UInt16, String)])
+    func malformedPage(isLeaf: Bool, offset: Int, value: UInt16, problem: String) throws {
+        let disk = SimulatedDisk()
+        let writer = try Database.open(path: "/db", in: disk)
+        let transaction = writer.beginWrite()
+        transaction.createBucketIfMissing("key")
+        for number in 100..<500 { transaction.put("key", key: Bytes("\(number)"), value: "value") }
+        try transaction.commit()
+        writer.close()
+        try Database.removeChecksums(path: "/db", in: disk)
+        let database = try Database.open(path: "/db", in: disk)
+        let reader = database.readTransactions.pin()
+        let intact = contents(of: reader)
+        let bucket = try #require(reader.bucket("key"))
+        let branch = try #require(bucket.rootPage)
+        let page = isLeaf ? branch.child(0) : bucket.root.number
+        disk.store(value, at: Int(page) * 4_096 + offset)
+        let problems = database.check()
+        #expect(problems.contains { $0.hasSuffix(problem) }, "\(problems)")
+        let isComplete = contents(of: reader) == intact
+        #expect(isComplete || database.readTransactions.corruption != nil)
+        // None of these may crash.
+        var changes = Changes(seed: 1)
+        _ = CorruptionTests.read(reader, &changes)
+        _ = reader.findTail(from: 0, count: 10)
+        _ = try? UnlockedReader.contents(ofBucket: "key", path: "/db", in: disk)
+        try? CorruptionTests.change(database, &changes)
+    }
 }

@@ -34,7 +34,7 @@ import Testing
             tail = changes.tail(of: database)
             if number % 2 == 0 {
                 try transaction.commit()
-            } else if let sync = try transaction.commitUnsynced() {
+            } else if let sync = try transaction.commitUnsynced(finished: { _ in }) {
                 // Readers see it before it is durable.
                 #expect(contents(of: database.readTransactions.pin()) == next)
                 if number % 4 == 1 { sync.run() }

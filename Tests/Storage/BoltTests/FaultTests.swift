@@ -81,7 +81,7 @@ import Testing
         let database = try FaultTests.database(disk)
         let transaction = database.beginWrite()
         transaction.put("key", key: "a", value: "2")
-        let sync = try #require(try transaction.commitUnsynced())
+        let sync = try #require(try transaction.commitUnsynced(finished: { _ in }))
         disk.reject([.sync], after: syncs, with: .inputOutput)
         sync.run()
         disk.intercept = nil
@@ -99,7 +99,7 @@ import Testing
         let database = try FaultTests.database(disk)
         let transaction = database.beginWrite()
         transaction.put("key", key: "a", value: "2")
-        let sync = try #require(try transaction.commitUnsynced())
+        let sync = try #require(try transaction.commitUnsynced(finished: { _ in }))
         database.close()
         disk.intercept = { operation in
             Issue.record("\(operation.kind)")

@@ -122,4 +122,28 @@ import Testing
             #expect(found.map { Bytes(Array($0)) } == bucket.get(key(number)))
         }
     }
+
+    @Test("a leaf of a deep tree that grows too large during a transaction keeps all its keys")
+    func splitDuringTransaction() throws {
+        let database = try Database.open(
+            path: "/db", in: disk, options: BoltOptions(pageSize: Self.pageSize))
+        var model: [Bytes: Bytes] = [:]
+        // The later keys are less than the first key of each branch on their path.
+        for numbers in [5_000..<6_000, 0..<4_200] {
+            let transaction = database.beginWrite()
+            transaction.createBucketIfMissing("key")
+            let keys = numbers.reversed().map { key($0) }
+            for each in keys {
+                transaction.put("key", key: each, value: each)
+                model[each] = each
+            }
+            for index in stride(from: 0, to: keys.count, by: 100) {
+                #expect(transaction.delete("key", key: keys[index]))
+                model[keys[index]] = nil
+            }
+            try transaction.commit()
+        }
+        #expect(contents(of: database.readTransactions.pin())["key"] == model)
+        #expect(database.check() == [])
+    }
 }

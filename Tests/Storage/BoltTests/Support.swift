@@ -1,8 +1,9 @@
 //  Contents to compare, random changes, and corruption.
 
-import Bolt
 import RuntimeCore
 import TestSupport
+
+@testable import Bolt
 
 extension Bytes: ExpressibleByStringLiteral {
     package init(stringLiteral value: String) { self.init(value) }
@@ -149,4 +150,30 @@ extension WriteTransaction {
     }
 
     func delete(_ bucket: Bytes, key: Bytes) -> Bool { writer(of: bucket).delete(key: key) }
+
+    /// Returns the value, including changes of this transaction.
+    func get(_ bucket: Bytes, key: Bytes) -> Bytes? {
+        let tree = writer(of: bucket).tree
+        return key.withUnsafeBytes { key -> Bytes? in
+            guard let entry = tree.find(key) else { return nil }
+            return Bytes(Array(entry.value))
+        }
+    }
+}
+
+extension BucketView {
+    /// Calls `body` with keys and values in order, from `start` until it returns false or the key
+    /// `end` is reached.
+    func scan(
+        from start: Bytes, to end: Bytes? = nil,
+        _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool
+    ) {
+        var cursor = makeCursor()
+        var isThere = start.withUnsafeBytes { cursor.seek($0) }
+        while isThere {
+            if let end, Bytes(Array(cursor.key)) >= end { return }
+            if !cursor.isBucket, !body(cursor.key, cursor.value) { return }
+            isThere = cursor.next()
+        }
+    }
 }

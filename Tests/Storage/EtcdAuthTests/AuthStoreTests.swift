@@ -351,6 +351,19 @@ struct AuthStoreTests {
         #expect(!PasswordHash.matches("x", .empty))
     }
 
+    @Test(
+        "accepts every version of bcrypt, but no part of a hash or a password",
+        arguments: ["$2a$", "$2b$", "$2y$"])
+    func partialHashes(version: String) {
+        let hash = version + "04$NETkI2fZ/MtqyTWo40F5A.a3.kTle/Wxz/nz2oInnEv9rlTd9zhHO"
+        #expect(PasswordHash.matches("secret", Bytes(hash)))
+        #expect(!PasswordHash.matches("secret\0x", Bytes(hash)))
+        // The first 29 characters are the version, the cost and the salt.
+        for length in [4, 10, 29, 59] {
+            #expect(!PasswordHash.matches("secret", Bytes(String(hash.prefix(length)))))
+        }
+    }
+
     @Test("is recovered from the database without changes")
     func recovery() throws {
         let fixture = try Fixture()

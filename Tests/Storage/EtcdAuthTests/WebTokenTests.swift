@@ -37,6 +37,9 @@ struct WebTokenTests {
         let token = try Self.tokens(algorithm, secret, open).make(Self.info, now: Self.at(0))
         let verifier = try Self.tokens(algorithm, nil, open)
         #expect(verifier.info(of: token, now: Self.at(0)) == Self.info)
+        for bad in [String(token.dropLast(8)), token + "AAAA", token + "\n"] {
+            #expect(verifier.info(of: bad, now: Self.at(0)) == nil)
+        }
         // The token stays valid until it expires.
         #expect(verifier.info(of: token, now: Self.at(300)) == Self.info)
         #expect(verifier.info(of: token, now: Self.at(301)) == nil)

@@ -248,4 +248,49 @@ struct FailureTests {
         #expect(throws: BackendError.corrupt(reason)) { try backend.commit() }
         #expect(throws: BackendError.corrupt(reason)) { _ = try backend.beginDefragment() }
     }
+
+    @Test("a check that finds a corrupted page also reports it")
+    func checkReportsCorruption() throws {
+        let disk = SimulatedDisk()
+        let backend = try openBackend(disk)
+        backend.put(TestBuckets.meta, key: [1], value: Bytes("balance=1000"))
+        let snapshot = try backend.snapshot()
+        disk["/db"]?.replace(Array("balance=1000".utf8), with: Array("balance=9000".utf8))
+        #expect(snapshot.check() != [])
+        #expect(backend.views.corruption != nil)
+    }
+
+    @Test("a commit survives a power failure although the fsync of the file's name had failed")
+    func unsyncedName() throws {
+        let disk = SimulatedDisk()
+        let backend = try openBackend(disk)
+        let job = try backend.beginDefragment()
+        job.run()
+        disk.reject([.syncDirectory], with: .inputOutput)
+        #expect(throws: BackendError.self) { try backend.finishDefragment(job) }
+        disk.intercept = nil
+        backend.put(TestBuckets.meta, key: [1], value: [1])
+        try backend.commit()
+        disk.losePower()
+        #expect(try openBackend(disk).get(TestBuckets.meta, key: [1]) == [1])
+    }
+
+    @Test("a defragmentation that is cancelled at any operation leaves no file")
+    func cancelledDefragmentation() throws {
+        let disk = SimulatedDisk()
+        let backend = try openBackend(disk)
+        for number in 0..<1_000 {
+            let job = try backend.beginDefragment()
+            var operations = 0
+            disk.intercept = { _ in
+                if operations == number { backend.abandonDefragment() }
+                operations += 1
+                return nil
+            }
+            job.run()
+            disk.intercept = nil
+            if operations <= number { return }
+            #expect(try disk.list("/") == ["db"], "operation \(number)")
+        }
+    }
 }

@@ -276,3 +276,14 @@ extension WatchFixture {
         return events
     }
 }
+
+extension WatchIntervalTree {
+    /// The number of nodes on the longest path.
+    fileprivate var depth: Int { longestPath(from: root) }
+
+    private func longestPath(from index: Int32) -> Int {
+        if index == Self.none { return 0 }
+        let node = nodes[Int(index)]
+        return 1 + max(longestPath(from: node.left), longestPath(from: node.right))
+    }
+}

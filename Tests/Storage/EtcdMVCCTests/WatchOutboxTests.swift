@@ -163,9 +163,7 @@ struct WatchOutboxTests {
         #expect(outbox.take(max: 1).count == 1)
         #expect(outbox.takeWantsDrainNotice())
         #expect(!outbox.takeWantsDrainNotice())
-        #expect(!outbox.isEmpty)
         #expect(outbox.take(max: 5).count == 1)
-        #expect(outbox.isEmpty)
         #expect(outbox.take(max: 5).isEmpty)
     }
 

@@ -332,4 +332,34 @@ import Testing
         let error = #expect(throws: WALError.self) { try fixture.open() }
         #expect(error?.kind == .missing)
     }
+
+    @Test func anAppendDuringAReadIsNoCorruption() throws {
+        let fixture = WALFixture()
+        let wal = try fixture.create()
+        for number in 1...4 as ClosedRange<UInt64> {
+            try wal.append(
+                entries: [entry(number)], hardState: state(1, commit: number), mustSync: true)
+        }
+        // The first read sees the later entries, but not yet the second one.
+        let complete = fixture.tail
+        let offsets = frameOffsets(complete)
+        var early = complete
+        for position in offsets[5]..<offsets[6] { early[position] = 0 }
+        fixture.tail = early
+        func read() throws -> WALContents {
+            try WAL.read(
+                fileSystem: fixture.disk, directory: WALFixture.directory,
+                at: WALSnapshot(index: 0, term: 0))
+        }
+        #expect(throws: WALError.self) { _ = try read() }
+        var reads = 0
+        fixture.disk.interceptRead = { _ in
+            reads += 1
+            if reads == 2 { fixture.tail = complete }
+            return nil
+        }
+        defer { fixture.disk.interceptRead = nil }
+        let contents = try read()
+        #expect(contents.entries == [entry(1)])
+    }
 }

@@ -247,4 +247,26 @@ import Testing
         #expect(throws: WALError.self) { try wal.saveSnapshot(WALSnapshot(index: 1, term: 1)) }
         #expect(throws: WALError.self) { try wal.prepareNextSegment() }
     }
+
+    /// An append and a cut have eleven operations.
+    @Test(arguments: [FileError.Kind.inputOutput, .noSpace], 0..<11)
+    func aDiskThatStopsWorkingLosesNoAcknowledgedEntry(kind: FileError.Kind, count: Int) throws {
+        let fixture = WALFixture()
+        let wal = try fixture.create()
+        fixture.disk.reject(
+            [.open, .write, .resize, .sync, .rename, .syncDirectory], after: count, with: kind)
+        var acknowledged: [Entry] = []
+        let error = #expect(throws: WALError.self) {
+            for number in 1...3 as ClosedRange<UInt64> {
+                try wal.append(entries: [entry(number)], hardState: nil, mustSync: true)
+                acknowledged.append(entry(number))
+                try wal.cut(after: number - 1)
+            }
+        }
+        #expect(error?.kind == .unusable)
+        fixture.disk.intercept = nil
+        #expect(throws: WALError.self) { try wal.write(entries: [], hardState: nil) }
+        fixture.disk.losePower()
+        #expect(try fixture.contents().entries == acknowledged)
+    }
 }

@@ -83,6 +83,12 @@ import Testing
         #expect(throws: FileError.self) { try finding() }
     }
 
+    @Test("a directory that has been moved is an error, but no corruption")
+    func movedDirectory() throws {
+        try fixture.disk.rename("/snap", to: "/moved")
+        #expect(throws: FileError.self) { try finding() }
+    }
+
     @Test("appends, and files that are deleted or reused during a pass, are not corruption")
     func noFalseAlarm() throws {
         var last: UInt64 = 41

@@ -65,9 +65,11 @@ final class EmbeddedReplica {
                 peers: { _ in }, event: { [events] in _ = events.post($0) }))
         log = replica.makeWALRole(
             wal: opened.wal, snapshotter: opened.snapshotter, onWritten: router.releaseReplies)
+        let pool = ImmediatePool()
         handler = RequestHandler(
             replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,
-            pools: BlockingWorkPools(ImmediatePool()), connectivity: NoPeers())
+            pools: BlockingWorkPools(passwords: pool, scans: pool, reads: pool, coldReads: pool),
+            connectivity: NoPeers())
     }
 
     /// Adds 1 to the number in the key `starts`, and returns it.
@@ -136,4 +138,8 @@ private final class Replies: ReplyPort {
 
 private struct NoPeers: PeerConnectivity {
     func activeSince(_ id: MemberID) -> Instant? { nil }
+    func link(to id: MemberID) -> PeerLink? { nil }
+    func release(of id: MemberID) -> SemanticVersion? { nil }
+    func lineage(of id: MemberID) -> LineageID? { nil }
+    func v2Keys(of id: MemberID) -> PeerV2Keys { .unknown }
 }

@@ -46,8 +46,7 @@ extension GRPCStatus {
         case .notEnoughStartedMembers: .unknown
         // etcd sends Unknown, after which clients do not retry.
         case .tooManyRequests: .unavailable
-        case .unknownMethod, .timeoutLeaderTransfer, .notPrimaryLessor, .noSpace,
-            .storageFailed, .other:
+        case .unknownMethod, .timeoutLeaderTransfer, .notPrimaryLessor, .noSpace, .other:
             .unknown
         case .stopped, .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost,
             .timeoutWaitingForApply, .leaderChanged, .noLeader, .unhealthyCluster, .corrupted:

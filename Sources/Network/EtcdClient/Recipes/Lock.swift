@@ -50,9 +50,7 @@ package struct Lock: Sendable {
     /// - Parameter waitsFor: called with each older key that this function waits for.
     /// - Returns: this lock's key, read at a revision at which it holds the lock.
     /// - Throws: `Session.expired` if the key no longer exists.
-    package func acquire(
-        waitsFor: (Bytes) -> Void = { _ in }
-    ) async throws(GRPCStatus) -> RangeResponse {
+    package func acquire(waitsFor: (Bytes) -> Void) async throws(GRPCStatus) -> RangeResponse {
         let lastOlder = RangeRequest(
             key: prefix, rangeEnd: RangeEnd.of(prefix: prefix), limit: 1, sortOrder: .descend,
             sortTarget: .create, maxCreateRevision: revision &- 1)

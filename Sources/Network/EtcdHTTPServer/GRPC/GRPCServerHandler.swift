@@ -35,7 +35,3 @@ package enum GRPCFramingError: Error, Sendable, Hashable {
     /// The stream ended inside a message.
     case truncated
 }
-
-extension HTTPHandler {
-    package var grpcHandler: (any GRPCServerHandler)? { nil }
-}

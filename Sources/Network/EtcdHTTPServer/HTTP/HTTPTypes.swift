@@ -87,6 +87,7 @@ extension HTTPBodySink {
 
 /// Serves the requests of a listener. Called on the event loop of the connection; must not block.
 package protocol HTTPHandler: Sendable {
+    /// Decides how the body of a request is received. By default it is ignored.
     func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan
     func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder)
     /// The handler for HTTP/2 requests with a gRPC content type. If `nil`, the default, they are
@@ -98,6 +99,11 @@ package protocol HTTPHandler: Sendable {
 }
 
 extension HTTPHandler {
+    package func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
+        .ignore
+    }
+
+    package var grpcHandler: (any GRPCServerHandler)? { nil }
     package func noteRejection(of head: HTTPRequestHead, status: Int) {}
 }
 

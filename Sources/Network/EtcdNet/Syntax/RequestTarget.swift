@@ -65,15 +65,6 @@ package struct FormFields: Sendable {
         }
     }
 
-    /// The first value of `name`.
-    package subscript(name: String) -> Bytes? {
-        let wanted = name.utf8
-        return fields.first { field in
-            field.name.count == wanted.count
-                && field.name.withUnsafeBytes { $0.elementsEqual(wanted) }
-        }?.value
-    }
-
     private mutating func add(_ pair: Bytes) {
         let hasSemicolon = pair.withUnsafeBytes { $0.contains(UInt8(ascii: ";")) }
         guard !hasSemicolon else {

@@ -7,11 +7,9 @@ package import NIOSSL
 package struct PeerCertificateCache {
     private static let entriesMax = 64
 
-    private var known: [[UInt8]: X509Certificate] = [:]
+    private(set) var known: [[UInt8]: X509Certificate] = [:]
 
     package init() {}
-
-    var count: Int { known.count }
 
     package mutating func certificate(_ presented: NIOSSLCertificate) throws(TLSError)
         -> X509Certificate

@@ -10,7 +10,7 @@ import RuntimeCore
 /// The TLS configuration of a set of connections. Usable from any thread. All client connections
 /// must share one object, and so must all peer connections, so that TLS sessions can be resumed.
 package final class TLSContext: Sendable {
-    private struct Contexts: Sendable {
+    struct Contexts: Sendable {
         var serverConfiguration: TLSConfiguration?
         /// The context for accepted connections. It holds the TLS sessions of clients, so replacing
         /// it ends them.
@@ -124,7 +124,9 @@ package final class TLSContext: Sendable {
         -> (NIOSSLServerHandler, SessionChains)
     {
         let contexts = refresh()
-        let context = try Self.server(of: contexts)
+        guard let context = contexts.server else {
+            throw TLSError("KeyFile and CertFile are not presented")
+        }
         let chains = contexts.chains
         guard options.verifiesClients, let verifier = contexts.verifier else {
             return (NIOSSLServerHandler(context: context), chains)
@@ -163,16 +165,6 @@ package final class TLSContext: Sendable {
         } catch {
             throw TLSError("tls: failed to parse \(side) certificate: \(error)")
         }
-    }
-
-    /// The current context for accepted connections.
-    func server() throws(TLSError) -> NIOSSLContext { try Self.server(of: refresh()) }
-
-    private static func server(of contexts: Contexts) throws(TLSError) -> NIOSSLContext {
-        guard let context = contexts.server else {
-            throw TLSError("KeyFile and CertFile are not presented")
-        }
-        return context
     }
 
     /// Adds the TLS handlers of an outgoing connection to `host`, a name or an address.
@@ -274,7 +266,7 @@ package final class TLSContext: Sendable {
 
     // MARK: Files
 
-    private func refresh(isForced: Bool = false, onlyList: Bool = false) -> Contexts {
+    func refresh(isForced: Bool = false, onlyList: Bool = false) -> Contexts {
         var revoked: [(Connection, String)] = []
         let (contexts, notices): (Contexts, [TLSNotice?]) = state.withLock { state in
             let second = state.revoked.refresh(isForced: isForced) { () throws(TLSError) in

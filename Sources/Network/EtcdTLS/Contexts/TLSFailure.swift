@@ -46,7 +46,6 @@ package enum TLSFailure {
         case NIOSSLError.uncleanShutdown: return end
         // After the handshake: an alert because the other side rejects our certificate.
         case BoringSSLError.sslError(let stack): return text(of: stack)
-        case let error as NIOSSLExtraError: return "tls: \(error.description)"
         default: return "tls: \(error)"
         }
     }

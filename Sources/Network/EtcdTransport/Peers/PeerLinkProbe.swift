@@ -93,12 +93,6 @@ package final class PeerLinkProbe: HTTPHandler {
 
     private func hasConnected(_ id: MemberID) -> Bool { callers.withLock { $0[id] == true } }
 
-    package func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
-        -> HTTPBodyPlan
-    {
-        .ignore
-    }
-
     /// Records which member has connected, and rejects the request. The request may be meant for a
     /// lost member that had this address before.
     package func handle(

@@ -6,8 +6,8 @@ import Raft
 ///
 /// The report is encoded in `Message.vote`. etcd uses that field only in messages to its own
 /// storage, and ignores it in messages from peers; releases before 3.6 skip it as unknown. Bit 0 is
-/// always set, and bit 1 means "not healthy". Bytes 1 to 3 are `priority`, `health` and `callers`,
-/// and bytes 4 and 5 are `backOffSeconds`. Readers ignore the other bits.
+/// always set. Bytes 1 to 3 are `priority`, `health` and `callers`, and bytes 4 and 5 are
+/// `backOffSeconds`. Readers ignore the other bits.
 struct LeaderCandidacy: Equatable {
     /// The values that are assumed for a member that runs etcd, which reports nothing.
     static let standard = LeaderCandidacy(priority: 0)
@@ -24,7 +24,7 @@ struct LeaderCandidacy: Equatable {
 
     var field: UInt64 {
         UInt64(backOffSeconds) << 32 | UInt64(callers) << 24 | UInt64(health.rawValue) << 16
-            | UInt64(UInt8(bitPattern: priority)) << 8 | (isHealthy ? 1 : 3)
+            | UInt64(UInt8(bitPattern: priority)) << 8 | 1
     }
 }
 
@@ -38,6 +38,5 @@ extension LeaderCandidacy {
             health: MemberHealth(rawValue: UInt8(truncatingIfNeeded: field >> 16)),
             callers: UInt8(truncatingIfNeeded: field >> 24),
             backOffSeconds: UInt16(truncatingIfNeeded: field >> 32))
-        if field & 2 != 0, isHealthy { health = .stalled }
     }
 }

@@ -50,7 +50,6 @@ struct PendingWrites {
     mutating func persisted(
         _ number: UInt64, of node: inout RawNode, _ outputs: inout [ConsensusOutput]
     ) {
-        if number == 0 { return }
         precondition(
             outstanding.contains { $0.number == number && !$0.isWritten },
             "The log must report only writes that were requested, and each of them once.")

@@ -1,5 +1,6 @@
 //  What follows from the responses of one `ComparisonRound`. Nothing here has a side effect.
 
+import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
@@ -67,8 +68,8 @@ extension ComparisonReadings {
 
     /// Returns the result of the round.
     ///
-    /// - Parameter earlier: the result of the last round. A member stays in it until a majority has
-    ///   been compared with that member.
+    /// - Parameter earlier: the result of the last round. If this round finds no difference, a
+    ///   member stays in it until a majority has been compared with that member.
     func verdict(after earlier: DifferingMembers) -> ComparisonVerdict {
         precondition(local.isComparable && !peers.contains { $0.id == local.id })
         let keys = compare(countsCopies: false, state(ofKeys:))

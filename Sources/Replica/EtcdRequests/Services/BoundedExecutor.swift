@@ -19,11 +19,6 @@ package struct BlockingWorkPools: Sendable {
         self.reads = reads
         self.coldReads = coldReads
     }
-
-    /// Uses one pool for all kinds.
-    package init(_ pool: any BackgroundPool) {
-        self.init(passwords: pool, scans: pool, reads: pool, coldReads: pool)
-    }
 }
 
 /// Runs work on a thread pool, and limits how much work may be waiting or running. Clients with

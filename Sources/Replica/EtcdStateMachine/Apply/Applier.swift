@@ -69,27 +69,19 @@ package struct Applier {
 
     package func apply(_ entry: Entry, _ replies: inout ReplyBatches) -> Outcome {
         v3.noteInLineage(entry)
-        switch entry.kind {
-        case .normal:
-            do {
+        do {
+            switch entry.kind {
+            case .normal:
                 return try applyNormal(entry, &replies)
-            } catch {
-                return .failed("Raft log entry \(entry.index): \(error)")
-            }
-        case .confChange:
-            do {
+            case .confChange:
                 let change = try ConfChange(decoding: entry.data)
                 return try applyMembership(change, at: entry.index, &replies)
-            } catch {
-                return .failed("Raft log entry \(entry.index): bad membership change: \(error)")
+            case .confChangeV2:
+                return .membership(try ConfChangeV2(decoding: entry.data), nil)
             }
-        case .confChangeV2:
-            do {
-                let change = try ConfChangeV2(decoding: entry.data)
-                return .membership(change, nil)
-            } catch {
-                return .failed("Raft log entry \(entry.index): bad membership change: \(error)")
-            }
+        } catch {
+            let subject = entry.kind == .normal ? "" : "bad membership change: "
+            return .failed("Raft log entry \(entry.index): \(subject)\(error)")
         }
     }
 

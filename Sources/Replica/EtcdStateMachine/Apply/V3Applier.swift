@@ -57,7 +57,8 @@ struct V3Applier {
         case .put(let request): perform(cost: BackendQuota.cost(request)) { try put(request) }
         case .txn(let request): perform(cost: cost(of: request)) { try txn(request) }
         case .deleteRange(let request): perform { try deleteRange(request) }
-        case .range(let request): perform { try range(request) }
+        // Only old releases of etcd proposed reads, so no client of this member waits for one.
+        case .range: perform { .range(RangeResponse()) }
         case .compaction(let request): compact(request)
         case .leaseGrant(let request):
             perform(cost: BackendQuota.costOfLease) { try grant(request) }
@@ -132,15 +133,6 @@ struct V3Applier {
             request, leases: v3State.attachments, maxResponseBytes: maxResponseBytes)
         complete(&response.header)
         return .deleteRange(response)
-    }
-
-    /// Executes a range request from the Raft log. Only old releases of etcd proposed reads.
-    private func range(_ request: RangeRequest) throws -> V3Result {
-        // No client waits here, and a read changes nothing.
-        if maxResponseBytes == 0 { return .range(RangeResponse()) }
-        var response = try v3State.store.reader.range(request, maxResponseBytes: maxResponseBytes)
-        complete(&response.header)
-        return .range(response)
     }
 
     private func compact(_ request: CompactionRequest) -> Response {
@@ -259,7 +251,6 @@ extension ServerError {
         case .notFound: self = .leaseNotFound
         case .exists: self = .leaseExists
         case .ttlTooLarge: self = .leaseTTLTooLarge
-        case .notPrimary: self = .notPrimaryLessor
         case .corrupt(let reason): self = .other(reason)
         }
     }

@@ -8,8 +8,6 @@ package struct ReplyBatches {
 
     package init() {}
 
-    var isEmpty: Bool { batches.isEmpty }
-
     package mutating func add(_ address: ReplyAddress, _ reply: Reply) {
         add(address.port, AddressedReply(token: address.token, reply: reply))
     }

@@ -29,8 +29,6 @@ package enum ServerError: Error, Sendable, Hashable {
     case memberNotLearner
     case learnerNotReady
     case tooManyLearners
-    /// The local disk failed; the member is stopping.
-    case storageFailed(String)
     // Errors of the v3 API (Protocol/grpc-v3.md 12).
     case keyNotProvided
     case keyNotFound
@@ -95,7 +93,6 @@ package enum ServerError: Error, Sendable, Hashable {
         case .learnerNotReady:
             "etcdserver: can only promote a learner member which is in sync with leader"
         case .tooManyLearners: "membership: too many learner members in cluster"
-        case .storageFailed(let reason): "etcdserver: storage failed: \(reason)"
         default: keyValueText
         }
     }

@@ -46,14 +46,13 @@ struct CompactedRecords {
     mutating func take(_ limit: Int) -> [RevisionKey] {
         var taken: [RevisionKey] = []
         while taken.count < limit, count > 0 {
-            if next == 0 || parts[next - 1].isEmpty {
+            if next > 0, let past = parts[next - 1].popLast() {
+                taken.append(RevisionKey(past.revision, isTombstone: past.isTombstone))
+                count -= 1
+            } else {
                 parts[next].sort { $0.revision > $1.revision }
                 next += 1
-                continue
             }
-            guard let past = parts[next - 1].popLast() else { continue }
-            taken.append(RevisionKey(past.revision, isTombstone: past.isTombstone))
-            count -= 1
         }
         return taken
     }

@@ -8,7 +8,7 @@ import RuntimeCore
 /// A treap: a search tree by (start, end), and a heap by random priorities. Each node also has the
 /// greatest end in its subtree, which prunes the search.
 struct WatchIntervalTree {
-    private struct Node {
+    struct Node {
         var start: Bytes
         /// The exclusive end of the range; `nil` if it has no upper bound.
         var end: Bytes?
@@ -20,26 +20,16 @@ struct WatchIntervalTree {
         var farthest: Bytes?
     }
 
-    private static let none: Int32 = -1
+    static let none: Int32 = -1
 
-    private var nodes: [Node] = []
+    private(set) var nodes: [Node] = []
     private var free: [Int32] = []
-    private var root = none
+    private(set) var root = none
     private var random: RandomSource
 
     init(random: RandomSource) { self.random = random }
 
     var isEmpty: Bool { root == Self.none }
-
-    /// Number of nodes on the longest path.
-    var depth: Int {
-        func depth(_ index: Int32) -> Int {
-            if index == Self.none { return 0 }
-            let node = nodes[Int(index)]
-            return 1 + max(depth(node.left), depth(node.right))
-        }
-        return depth(root)
-    }
 
     /// Adds a range, and returns the number of its node, which is valid until the range is removed.
     /// `range` must not be a single key, and must not be in the tree yet.

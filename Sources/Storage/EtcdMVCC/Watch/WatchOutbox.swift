@@ -132,8 +132,6 @@ package final class WatchOutbox: Sendable {
         }
     }
 
-    package var isEmpty: Bool { state.withLock { $0.deliveries.isEmpty } }
-
     /// Returns whether the hub must be told that there is room again. After the hub has found the
     /// outbox full, this returns true a single time, when the outbox is at least half empty again.
     package func takeWantsDrainNotice() -> Bool {

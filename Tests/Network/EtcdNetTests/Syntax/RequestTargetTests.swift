@@ -40,14 +40,15 @@ struct RequestTargetTests {
         ] as [(String, String?, String?)])
     func forms(query: String, value: String?, error: String?) {
         let fields = FormFields(Bytes(query))
-        #expect(fields["a"]?.text == value)
+        let first = fields.fields.first { $0.name == Bytes("a") }
+        #expect(first?.value.text == value)
         #expect(fields.error?.description == error)
     }
 
     @Test("invalid UTF-8 is preserved")
     func rawBytes() {
         let fields = FormFields(Bytes("value=%FF%00"))
-        #expect(fields["value"] == Bytes([0xFF, 0]))
+        #expect(fields.fields.first?.value == Bytes([0xFF, 0]))
     }
 
     @Test(

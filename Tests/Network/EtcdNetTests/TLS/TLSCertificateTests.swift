@@ -33,7 +33,7 @@ struct TLSCertificateTests {
         "match a name or an address, or have Go's error",
         arguments: [
             ("a.example", nil), ("A.Example", nil), ("x.b.example", nil), ("10.0.0.1", nil),
-            ("::ffff:10.0.0.1", nil), ("2001:db8::1", nil),
+            ("::ffff:10.0.0.1", nil), ("2001:db8::1", nil), ("a.example.", nil),
             ("x.y.b.example", "x509: certificate is valid for a.example, *.b.example, not "),
             ("b.example", "x509: certificate is valid for a.example, *.b.example, not b.example"),
             (".b.example", "x509: certificate is valid for a.example"),
@@ -47,6 +47,38 @@ struct TLSCertificateTests {
             #expect(try #require(shown.rejection(of: host)).hasPrefix(rejection))
         } else {
             #expect(shown.rejection(of: host) == nil)
+        }
+    }
+
+    /// Returns a DER field of less than 128 bytes.
+    private func field(_ tag: UInt8, _ content: [UInt8]) -> [UInt8] {
+        [tag, UInt8(content.count)] + content
+    }
+
+    @Test(
+        "have the host of a URI, which name constraints are compared with",
+        arguments: [
+            ("spiffe://a.example:1/b", "a.example"), ("//a.example/b", "a.example"),
+            ("https://a.example@b.example", "b.example"), ("https://[::1]", "[::1]"),
+            ("https://[::1", nil), ("https://a.example:b", nil), ("https://a:1:2", nil),
+        ] as [(String, String?)])
+    func uri(text: String, host: String?) {
+        let names = try? AlternativeName.list(field(0x30, field(0x86, Array(text.utf8)))[...])
+        let expected: [AlternativeName]? = host.map { [.uri(text, host: $0)] }
+        #expect(names == expected)
+    }
+
+    @Test("of a CA that is limited to one address have no other", arguments: [4, 16])
+    func addressConstraint(count: Int) throws {
+        let address = [UInt8](repeating: 1, count: count)
+        let mask = [UInt8](repeating: 255, count: count)
+        let permitted = field(0xA0, field(0x30, field(0x87, address + mask)))
+        let constraints = try NameConstraints(field(0x30, permitted)[...])
+        try constraints.check([.address(address)])
+        let neighbor: [UInt8] = Array(address.dropLast()) + [2]
+        let ofOtherFamily = [UInt8](repeating: 1, count: 20 - count)
+        for other in [neighbor, ofOtherFamily] {
+            #expect(throws: TLSError.self) { try constraints.check([.address(other)]) }
         }
     }
 
@@ -90,7 +122,7 @@ struct TLSCertificateTests {
             for _ in 0..<2 {
                 #expect(try memo.certificate(shown).commonName == "client \(number)")
             }
-            #expect(memo.count == (number < 64 ? number + 1 : number - 63))
+            #expect(memo.known.count == (number < 64 ? number + 1 : number - 63))
         }
     }
 

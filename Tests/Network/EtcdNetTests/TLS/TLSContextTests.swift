@@ -186,11 +186,31 @@ struct TLSContextTests {
         #expect(try !admits(["bob"], []) && !admits([], ["b.example"]) && !admits(["Alice"], []))
     }
 
+    @Test("a certificate that was revoked during its handshake is rejected")
+    func revokedDuringHandshake() throws {
+        let directory = TemporaryDirectory()
+        let ca = try TestCA("ca")
+        var options = try directory.options(try ca.leaf("a"), ca: ca)
+        options.revocationFile = try directory.write("crl", try TestCA.revocationList([[7]]))
+        let channel = EmbeddedChannel()
+        let reason = try TLSContext(options).watchRevocation(of: [[1], [7]], on: channel) { _ in }
+        #expect(reason == "transport: certificate serial 07 revoked")
+        _ = try channel.finish()
+    }
+
     @Test("a side without a certificate can only connect to others")
     func empty() throws {
         let context = try TLSContext(TLSOptions())
-        #expect(throws: TLSError.self) { try context.server() }
+        #expect(throws: TLSError.self) { try context.serverHandler { _, _ in } }
         let channel = EmbeddedChannel()
         try context.addClientHandlers(to: channel.pipeline.syncOperations, for: "a.example")
+    }
+}
+
+extension TLSContext {
+    /// Returns the context that the next accepted connection would get.
+    func server() throws -> NIOSSLContext {
+        guard let context = refresh().server else { throw TLSError("there is no certificate") }
+        return context
     }
 }

@@ -118,6 +118,12 @@ private let examples = [
     Example(rule: .deniedWriteDuringAlarm, kind: txn(.delete("z")), alarms: [.nospace]),
     Example(rule: .deniedAuthChangeDuringAlarm, kind: newRole, alarms: [.corrupt]),
     Example(rule: .writeAfterBothAlarms, kind: txn(.delete("a")), alarms: [.corrupt, .nospace]),
+    Example(
+        rule: .writeAfterBothAlarms, kind: .put(PutRequest(key: Bytes("a"))),
+        alarms: [.corrupt, .nospace]),
+    Example(
+        rule: .writeAfterBothAlarms, kind: .deleteRange(DeleteRangeRequest(key: Bytes("a"))),
+        alarms: [.corrupt, .nospace]),
     Example(rule: .leaseAfterBothAlarms, kind: lease, alarms: [.corrupt, .nospace]),
     Example(rule: .unknownAlarm, kind: .alarm(AlarmRequest(action: .activate))),
     Example(rule: .longLease, kind: .leaseGrant(LeaseGrantRequest(ttl: .max, id: 8))),

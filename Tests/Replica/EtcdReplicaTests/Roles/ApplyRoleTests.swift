@@ -10,6 +10,7 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdLease
 @testable import EtcdReplica
 @testable import EtcdRequests
 @testable import EtcdStateMachine
@@ -117,6 +118,47 @@ struct ApplyRoleTests {
         #expect(throws: (any Error).self) { try found.get() }
     }
 
+    @Test("an unreadable change of the membership or of attributes stops the member")
+    func unreadableMembership() {
+        let garbage = Bytes([0xFF, 0xFF])
+        let attributes = V2Request(
+            method: .put, path: Bytes("/0/members/1/attributes"), value: Bytes("{"))
+        let entries: [Entry] = [
+            Entry(term: 1, index: 1, kind: .confChange, data: garbage),
+            Entry(term: 1, index: 1, kind: .confChangeV2, data: garbage),
+            .v2(attributes, at: 1),
+        ]
+        for entry in entries {
+            var member = V2Member()
+            let reported = events(member.apply([entry]))
+            let hasFailed = reported.contains { if case .failed = $0 { true } else { false } }
+            #expect(hasFailed && member.fixture.replica.status.applied == 0)
+            #expect(member.fixture.replica.members.list.map(\.name) == ["a"])
+        }
+    }
+
+    @Test(
+        "a lease checkpoint is in the database from cluster version 3.6 on",
+        arguments: ["3.5.0", "3.6.0"])
+    func leaseCheckpoint(version: String) throws {
+        var member = V2Member()
+        // Lease 8 does not exist.
+        let checkpoints = [
+            LeaseCheckpoint(id: 8, remainingTTL: 5), LeaseCheckpoint(id: 7, remainingTTL: 100),
+        ]
+        member.apply(
+            .clusterVersionSet(version), .leaseGrant(LeaseGrantRequest(ttl: 600, id: 7)),
+            .leaseCheckpoint(LeaseCheckpointRequest(checkpoints: checkpoints)))
+        let v3 = member.fixture.v3
+        func remaining() -> [Int64] {
+            v3.lessor.state.withLock { $0.leases.values.map(\.startingTTL) }
+        }
+        #expect(remaining() == [100])
+        try v3.lessor.recover(from: v3.backend, index: 3)
+        let restored: Int64 = version == "3.5.0" ? 600 : 100
+        #expect(remaining() == [restored])
+    }
+
     @Test("a failed entry does not count as applied, and its database is no longer changed")
     func databaseAfterFailure() {
         let fixture = ReplicaFixture()
@@ -168,6 +210,29 @@ struct ApplyRoleTests {
         _ = run(&role, [.confState(ConfState(voters: [1]))])
         #expect(fixture.replyPort.replies.map(\.token) == [1])
         #expect(DatabaseRecords.appliedIndex(in: fixture.v3.backend) == 1)
+    }
+
+    @Test("a follower's snapshot waits for the end of a membership change, and is made once")
+    func snapshotDuringChange() {
+        let fixture = ReplicaFixture()
+        var role = fixture.replica.makeApplyRole(v3: fixture.v3)
+        let change = Bytes(ConfChange(id: 0, kind: .removeNode, node: 77).encoded)
+        let entry = Entry(term: 1, index: 1, kind: .confChange, data: change)
+        let during = run(&role, [.entries([entry]), .snapshotWanted(2), .snapshotWanted(2)])
+        #expect(transfers(during).isEmpty)
+        let after = run(&role, [.confState(ConfState(voters: [1]))])
+        #expect(transfers(after) == ["2 ready at 1"])
+    }
+
+    @Test("a follower gets no snapshot while the database is ahead of the replay")
+    func snapshotDuringReplay() {
+        let fixture = ReplicaFixture()
+        fixture.v3.noteApplied(5, 1)
+        fixture.replica.status.publish(term: 1, committed: 5)
+        var role = fixture.replica.makeApplyRole(v3: fixture.v3)
+        var outputs = run(&role, [.snapshotWanted(2)])
+        outputs += run(&role, [], afterMilliseconds: 600)
+        #expect(transfers(outputs) == ["2 failed"])
     }
 
     @Test("a rejected membership change is reported to consensus without a member")

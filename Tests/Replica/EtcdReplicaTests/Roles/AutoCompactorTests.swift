@@ -65,6 +65,13 @@ struct AutoCompactorTests {
         #expect(found.first?.at == 3_000)
     }
 
+    @Test("mode revision compacts every five minutes, once there are more revisions than it keeps")
+    func revisions() {
+        let found = compactions(.revision(400), seconds: 0...1_000)
+        #expect(found.map(\.at) == [600, 900])
+        #expect(found.map(\.revision) == [200, 500])
+    }
+
     @Test("mode periodic compacts once per period, whether space is needed or not")
     func periodic() {
         let found = compactions(.periodic(milliseconds: 30 * Self.minute), seconds: 0...7_200)

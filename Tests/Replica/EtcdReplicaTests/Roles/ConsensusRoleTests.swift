@@ -262,6 +262,20 @@ struct ConsensusRoleTests {
         #expect(bench.receive(response).confirmedReads == [1])
     }
 
+    @Test("a leader that has committed less than this member had at startup confirms no read")
+    func leaderBehind() throws {
+        let bench = ConsensusBench()
+        bench.receive(Message(.heartbeat, from: 2, term: 2))
+        let sent = bench.run([.readBarrier(id: 1, expires: ConsensusBench.never)]).sent
+        let request = try #require(sent.first { $0.kind == .readIndex })
+        let outputs = bench.receive(
+            Message(.readIndexResponse, from: 2, index: 0, entries: request.entries))
+        var failed: [UInt64] = []
+        for case .failed(let ids, _) in outputs { failed += ids }
+        #expect(outputs.confirmedReads.isEmpty)
+        #expect(failed == [1])
+    }
+
     @Test("a new leader receives the retained proposals in the same run")
     func leaderAppears() {
         let bench = ConsensusBench()
