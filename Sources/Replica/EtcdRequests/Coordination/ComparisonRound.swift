@@ -41,8 +41,7 @@ struct ComparisonRound: Sendable {
     /// An upper bound for the index of the entry that has created the hashed revision.
     private var hashedIndex = LogIndex(0)
     private var revisions: [MemberID: PeerRevisions] = [:]
-    /// The peers that have returned their status.
-    private var reported: Set<MemberID> = []
+    private var statuses: [MemberID: PeerRevisions] = [:]
 
     /// Begins a round, and returns it with its first query.
     ///
@@ -75,7 +74,7 @@ struct ComparisonRound: Sendable {
 
     /// The peers that have returned neither a hash nor a status.
     var silentPeers: [MemberID] {
-        let heard = reported.union(hashes.responses.map(\.peer.id))
+        let heard = hashes.responses.map(\.peer.id) + statuses.keys
         return hashes.peers.map(\.id).filter { !heard.contains($0) }
     }
 
@@ -121,8 +120,7 @@ struct ComparisonRound: Sendable {
             guard let header = status.header, header.memberID == peer.rawValue,
                 header.clusterID == handler.members.clusterID
             else { return }
-            reported.insert(peer)
-            revisions[peer] = PeerRevisions(
+            statuses[peer] = PeerRevisions(
                 applied: LogIndex(status.raftAppliedIndex), keys: header.revision, auth: nil)
         default: break
         }
@@ -141,7 +139,7 @@ struct ComparisonRound: Sendable {
                 isComparable: hash.map(hashes.isComparable) ?? false,
                 authRevision: latestAuth.map { UInt32(truncatingIfNeeded: $0) }
                     ?? hash?.parts[ComparisonPoint.authRevisionPart],
-                revisions: revisions[peer.id])
+                status: statuses[peer.id], revisions: revisions[peer.id])
         }
         let differs = hashes.comparable.contains { $0.hash.hash != own.hash }
         return ComparisonReadings(

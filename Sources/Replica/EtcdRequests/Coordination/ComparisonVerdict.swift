@@ -15,7 +15,9 @@ struct MemberReading: Sendable {
     var isComparable = false
     /// The auth revision at the compared entry, in the form of `ComparisonPoint.parts`.
     var authRevision: UInt32?
-    /// The member's latest revisions, from its status or from the metrics of etcd.
+    /// The revision in the status of a member without a comparable hash. The member may lag.
+    var status: PeerRevisions?
+    /// The revisions of a member that runs etcd, read after it had applied the hashed entry.
     var revisions: PeerRevisions?
 }
 
@@ -78,7 +80,9 @@ extension ComparisonReadings {
         let differing = DifferingMembers(
             keys: suspects(
                 by: keys.result, earlier: earlier.keys, hasMajority: withCopies.hasMajority,
-                responding: members.filter { $0.isComparable || $0.revisions != nil },
+                responding: members.filter {
+                    $0.isComparable || ($0.status ?? $0.revisions) != nil
+                },
                 uncompared: members.filter { !$0.isComparable }),
             authRevision: suspects(
                 by: auth.result, earlier: earlier.authRevision, hasMajority: auth.hasMajority,
@@ -152,7 +156,9 @@ extension ComparisonReadings {
             }
             if !isAmbiguous { return .hash(hash.hash) }
         }
-        guard let latest = member.revisions, let revision = latest.keys else { return nil }
+        guard let latest = member.status ?? member.revisions, let revision = latest.keys else {
+            return nil
+        }
         if revision > currentRevision { return .ahead }
         return revision < own.revision && latest.applied >= hashedIndex ? .behind : nil
     }

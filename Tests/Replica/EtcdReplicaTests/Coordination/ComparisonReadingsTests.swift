@@ -4,10 +4,12 @@ import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import Raft
+import RuntimeCore
 import TestSupport
 import Testing
 
 @testable import EtcdRequests
+@testable import EtcdStateMachine
 
 @Suite("Readings of a comparison", .oneAtATime)
 struct ComparisonReadingsTests {
@@ -19,14 +21,17 @@ struct ComparisonReadingsTests {
         MemberReading(id: id, hash: own, isComparable: true, authRevision: auth)
     }
 
-    /// Returns the verdict of member 1, whose auth revision is 1.
+    /// Returns the readings of member 1, whose auth revision is 1.
+    private func readings(_ peers: [MemberReading]) -> ComparisonReadings {
+        ComparisonReadings(
+            local: member(1, auth: 1), peers: peers, own: own, hashedIndex: 10, currentRevision: 5,
+            isAmbiguous: false)
+    }
+
     private func judge(_ peers: [MemberReading], after earlier: ComparisonVerdict? = nil)
         -> ComparisonVerdict
     {
-        let readings = ComparisonReadings(
-            local: member(1, auth: 1), peers: peers, own: own, hashedIndex: 10, currentRevision: 5,
-            isAmbiguous: false)
-        return readings.verdict(after: earlier?.differing ?? DifferingMembers())
+        readings(peers).verdict(after: earlier?.differing ?? DifferingMembers())
     }
 
     @Test("another auth revision is reported until that member has been compared again")
@@ -46,5 +51,26 @@ struct ComparisonReadingsTests {
         let ahead = MemberReading(id: 2, revisions: PeerRevisions(applied: 10, keys: 9, auth: nil))
         let keys = judge([ahead, MemberReading(id: 3)])
         #expect(keys.differing.keys == [1, 2] && !keys.confirmsCopy)
+    }
+
+    @Test("a status counts if the metrics of etcd lack the revision")
+    func oldMetrics() {
+        let ahead = MemberReading(
+            id: 3, status: PeerRevisions(applied: 10, keys: 9, auth: nil),
+            revisions: PeerRevisions(applied: 10, keys: nil, auth: nil))
+        #expect(judge([member(2, auth: 1), ahead]).differing.keys == [3])
+    }
+
+    @Test("the status of a peer that may not have applied a disputed entry does not verify it")
+    func laggingStatus() {
+        let doubt = DisputeReview.Doubt(
+            entry: DisputedEntry(rule: .transactionPermission, index: 10, revision: 5),
+            peer: Member(id: 2, peerURLs: []), release: .etcd35)
+        func evidence(_ peer: MemberReading) -> DisputeReview.Evidence {
+            readings([peer]).evidence(for: doubt, DifferingMembers())
+        }
+        let same = PeerRevisions(applied: 10, keys: 5, auth: nil)
+        #expect(evidence(MemberReading(id: 2, status: same)) == .missing)
+        #expect(evidence(MemberReading(id: 2, revisions: same)) == .conclusive)
     }
 }
