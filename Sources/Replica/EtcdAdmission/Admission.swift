@@ -236,6 +236,7 @@ package struct Admission: Procedure {
             $0.state = .member
             $0.situation = nil
             $0.reason = ""
+            $0.cause = nil
         }
     }
 

@@ -69,7 +69,9 @@ extension ClusterSurvey {
             return .hasNoTLS
         }
         // A member that was too busy for the call may still respond to a probe.
-        if error.code == .deadlineExceeded || error.message.contains("timeout") { return nil }
+        if error.code == .deadlineExceeded || error.message.contains(HTTPClientError.timeoutText) {
+            return nil
+        }
         if await hasTLS(isSecure ? origin : other) {
             guard isSecure else { return .needsTLS }
             if await versionStatus(origin, showingCertificate: true) == nil {

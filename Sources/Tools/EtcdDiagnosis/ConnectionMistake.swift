@@ -23,10 +23,10 @@ enum ConnectionMistake: Sendable {
         switch TLSFailure.Cause(of: error) {
         case .unknownAuthority: self = .unknownAuthority
         case .serverCertificate: self = .serverCertificate
-        case .alert: self = .clientCertificate
+        case .clientCertificate: self = .clientCertificate
         case _ where HostLookup.hasFailed(origin): self = .unknownHost
         case _ where !missingPortHint(for: origin).isEmpty: self = .noPort
-        case .other, nil: return nil
+        case .alert, .other, nil: return nil
         }
     }
 

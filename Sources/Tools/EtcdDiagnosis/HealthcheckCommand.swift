@@ -165,7 +165,7 @@ package enum HealthcheckCommand {
             let text = "\(error)"
             switch TLSFailure.Cause(of: text) {
             case .unknownAuthority, .serverCertificate: return .serverRejected(text)
-            case .alert: return .clientRejected(text)
+            case .clientCertificate, .alert: return .clientRejected(text)
             case .other, nil:
                 let isClosed = (error as? HTTPClientError)?.kind == .closed
                 return isClosed ? .closed(text) : .unhealthy(text)

@@ -107,8 +107,11 @@ struct VerdictTests {
         #expect(ConnectionMistake(at: "http://etdc", error: "") == .unknownHost)
         #expect(ConnectionMistake(at: "http://a", error: "refused") == .noPort)
         #expect(ConnectionMistake(at: "http://a:2379", error: "refused") == nil)
-        let expired = "a: remote error: tls: expired certificate"
-        #expect(ConnectionMistake(at: "https://a", error: expired) == .clientCertificate)
+        let alert = "a: remote error: tls: "
+        #expect(
+            ConnectionMistake(at: "https://a", error: alert + "bad certificate")
+                == .clientCertificate)
+        #expect(ConnectionMistake(at: "https://a:1", error: alert + "internal error") == nil)
     }
 
     @Test("the view from one side of a partition is not reported as the state of the cluster")

@@ -53,7 +53,9 @@ extension GRPCClientConnection {
                 // The connection's own timer starts only when the tunnel exists.
                 let timer = loop.scheduleTask(in: settings.dialTimeout) {
                     channel.pipeline.fireErrorCaught(
-                        TLSError("timeout connecting through proxy \(proxy.address.hostAndPort)"))
+                        TLSError(
+                            "\(HTTPClientError.timeoutText) connecting through proxy "
+                                + proxy.address.hostAndPort))
                 }
                 ready.futureResult.whenComplete { _ in timer.cancel() }
             }

@@ -329,7 +329,9 @@ package final class GRPCClientConnection: ChannelInboundHandler {
     }
 
     private func dialTimedOut() {
-        if ready != nil { return end(lost("timeout waiting for HTTP/2 SETTINGS")) }
+        if ready != nil {
+            return end(lost("\(HTTPClientError.timeoutText) waiting for HTTP/2 SETTINGS"))
+        }
         keepAlive()
     }
 
@@ -351,7 +353,10 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         timer = loop.assumeIsolated().scheduleTask(in: settings.keepAliveTimeout) { [weak self] in
             guard let self else { return }
             if self.lastReceived < requested {
-                self.end(self.lost("keepalive ping failed to receive ACK within timeout"))
+                self.end(
+                    self.lost(
+                        "keepalive ping failed to receive ACK within \(HTTPClientError.timeoutText)"
+                    ))
             } else {
                 self.keepAlive()
             }

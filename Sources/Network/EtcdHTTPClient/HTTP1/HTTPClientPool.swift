@@ -106,7 +106,8 @@ final class HTTPClientPool {
 
     static func dialError(_ error: any Error, _ address: HTTPClientAddress) -> HTTPClientError {
         if case .connectTimeout? = error as? ChannelError {
-            return HTTPClientError(.timeout, "dial \(address.description): timeout")
+            return HTTPClientError(
+                .timeout, "dial \(address.description): \(HTTPClientError.timeoutText)")
         }
         let causes = (error as? NIOConnectionError)?.connectionErrors.map(\.error) ?? [error]
         let text = causes.map(Self.text(of:)).joined(separator: "; ")

@@ -58,6 +58,9 @@ package struct HTTPClientError: Error, Sendable, CustomStringConvertible {
         case source
         case cancelled
     }
+    /// Occurs in the error of every connection that has timed out, also in a `GRPCStatus`.
+    package static let timeoutText = "timeout"
+
     package let kind: Kind
     package let description: String
     /// Whether every address of the server has refused the connection, as if nothing listens there.

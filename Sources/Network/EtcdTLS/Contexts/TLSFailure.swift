@@ -10,7 +10,9 @@ package enum TLSFailure {
         case unknownAuthority
         /// The server's certificate has another fault, such as its names or its dates.
         case serverCertificate
-        /// The server has sent an alert, usually about the certificate of the client.
+        /// The server says that the client's certificate is missing or bad.
+        case clientCertificate
+        /// The server has sent another alert.
         case alert
         case other
 
@@ -19,6 +21,8 @@ package enum TLSFailure {
         package init?(of error: String) {
             let marks: [(text: String, cause: Cause)] = [
                 (TLSFailure.unknownAuthority, .unknownAuthority), ("x509: ", .serverCertificate),
+                ("tls: certificate required", .clientCertificate),
+                ("tls: bad certificate", .clientCertificate),
                 ("remote error: tls: ", .alert), ("tls: ", .other),
             ]
             guard let mark = marks.first(where: { error.contains($0.text) }) else { return nil }
