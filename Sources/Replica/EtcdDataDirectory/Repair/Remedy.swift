@@ -107,12 +107,20 @@ package struct Remedy: Sendable, CustomStringConvertible {
         let aside = DataDirectory(
             root: Self.unused("\(root).damaged", in: fileSystem), walDirectory: "")
         let usual = DataDirectory(root: directory.root, walDirectory: "").wal
-        var commands = [
-            "mkdir \(quoted(aside.root))", "mv \(quoted(root))/* \(quoted(aside.root))",
-        ]
-        if directory.wal != usual, (try? fileSystem.info(directory.wal)) != nil {
-            commands.insert("mv \(quoted(directory.wal)) \(quoted(usual))", at: 0)
+        // If the operator repeats the commands, this one fails before any file is moved.
+        var commands = ["mkdir \(quoted(aside.root))"]
+        // The directory of a WAL may be a mount point, which `mv` cannot move. So it stays, and the
+        // restore accepts it only with `--move-aside`.
+        let keepsWALDirectory =
+            (try? fileSystem.info(usual)) == nil
+            && (try? Bootstrap.hasWAL(directory, in: fileSystem)) == true
+        let (from, to) = (quoted(directory.wal), quoted(usual))
+        if keepsWALDirectory {
+            commands += ["mkdir \(to)", "mv \(from)/* \(to)"]
+        } else if directory.wal != usual, (try? fileSystem.info(directory.wal)) != nil {
+            commands.append("mv \(from) \(to)")
         }
+        commands.append("mv \(quoted(root))/* \(quoted(aside.root))")
         let step: String
         if let log {
             step =
@@ -134,6 +142,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
         var words = ["etcd-swift", "snapshot", "restore", aside.database, "--skip-hash-check"]
         words += ["--data-dir", root, "--name", name]
         if directory.wal != usual { words += ["--wal-dir", directory.wal] }
+        if keepsWALDirectory { words.append("--move-aside") }
         words += ["--initial-advertise-peer-urls", urls.joined(separator: ",")]
         words += ["--initial-cluster", urls.map { "\(name)=\($0)" }.joined(separator: ",")]
         commands.append(words.map(quoted).joined(separator: " "))

@@ -286,9 +286,13 @@ package struct RepairFiles: Sendable {
         let origin = origin()
         let others = origin.members.filter { $0.id != origin.localID }
         guard let clusterID = origin.clusterID, asVoter || !others.isEmpty else {
+            let problem =
+                try Bootstrap.hasWAL(directory, in: files)
+                ? "\(directory.root) lists no other members. Move it aside"
+                : "there is no WAL in \(directory.wal). Add the member's --wal-dir if it has one. "
+                    + "Otherwise move \(directory.root) aside"
             throw BootstrapError(
-                description: "\(directory.root) lists no other members. Move it aside, and start "
-                    + "the member with --join. Nothing was changed.")
+                description: "\(problem), and start the member with --join. Nothing was changed.")
         }
         if let lack = lackOfRoom(segmentBytes: Limits.walSegmentBytes) {
             throw BootstrapError(description: "\(lack). Nothing was changed.")

@@ -124,6 +124,23 @@ struct RepairTests {
         #expect(files.record == AdmissionRecord())
     }
 
+    @Test("the advice fits a WAL that is a volume of its own")
+    func adviceForWALVolume() throws {
+        let disk = SimulatedDisk()
+        let separate = DataDirectory(root: directory.root, walDirectory: "/volume")
+        try makeWAL(separate, members: [members[0]], on: disk).close()
+        let error = #expect(throws: BootstrapError.self) {
+            try RepairFiles(directory, in: disk).giveUp(at: 0)
+        }
+        #expect(error?.description.contains("Add the member's --wal-dir") == true)
+        try RepairFiles(separate, in: disk).update {
+            $0.corruption = StorageCorruption(.log, "a record")
+        }
+        let move = "mkdir /data/member/wal && mv /volume/* /data/member/wal && "
+        let advice = Remedy(separate, in: disk).description
+        #expect(advice.contains(move) && advice.contains("--wal-dir /volume --move-aside"))
+    }
+
     @Test("a WAL continues only from a database ahead of it, in its term and without a vote")
     func continuedWAL() throws {
         let disk = SimulatedDisk()
