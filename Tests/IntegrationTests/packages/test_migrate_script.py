@@ -184,6 +184,10 @@ def test_last_step(set_up, unit):
             echo -e 'ETCD_BACKUP_URL="file:///srv/backups"\\nETCD_BACKUP_INTERVAL="2s"' >> /etc/default/etcd
             echo 'ETCD_AUDIT_LOG="/var/lib/etcd/audit.log"' >> /etc/default/etcd
             systemctl restart etcd; until ls /srv/backups/*.db; do sleep 1; done""")
+        # A member that is killed while it writes to the store leaves such files.
+        for name in (".etcd-{}-1-2-3-4-5.db.6.part", ".archive-2+{}.6.part", ".probe.6"):
+            name = name.format("$(date -u +%Y%m%dT%H%M%SZ)")
+            alone.shell(f"install -o etcd -m 600 /dev/null /srv/backups/{name}")
     for _ in range(2):
         assert "you can remove etcd" in alone.shell(BLOCKS["migration-finish"])
     for block in ("take-over", "give-back"):
