@@ -315,8 +315,9 @@ folder(
             "EtcdDiagnosis",
             [
                 "EtcdBackend", "EtcdClient", "EtcdCommandLine", "EtcdConfig", "EtcdDataDirectory",
-                "EtcdHTTPClient", "EtcdMVCC", "EtcdNet", "EtcdProto", "EtcdStateMachine", "EtcdTLS",
-                "EtcdTools", "EtcdWAL", "JSON", "Protobuf", "RuntimeCore", "RuntimePosix",
+                "EtcdHTTPClient", "EtcdMVCC", "EtcdNet", "EtcdProto", "EtcdReplica",
+                "EtcdStateMachine", "EtcdTLS", "EtcdTools", "EtcdWAL", "JSON", "Protobuf", "Raft",
+                "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
         module(
             "EtcdHelmHook",

@@ -59,8 +59,8 @@ scrub-interval: 1h
 # Number of applied entries after which a snapshot is written to disk.
 snapshot-count: 100000
 
-# Number of applied Raft log entries kept in memory, so that slow members can catch up.
-snapshot-catchup-entries: 5000
+# If set, a member that lacks more entries gets a snapshot, even if that is larger.
+snapshot-catchup-entries:
 
 # Number of WAL files to keep. 0 keeps all.
 max-wals: 5

@@ -6,17 +6,18 @@
 #        scripts/bench.sh cold                             a database larger than the memory
 #        scripts/bench.sh fleet                            30 000 clients, and their reconnect storms
 #        scripts/bench.sh overload [ROW]...                many clients on members with 512 MiB each
+#        scripts/bench.sh catchup [ROW]...                 a member catches up over a slow link
 #        scripts/bench.sh archive                          puts with an archive, and its replay
 #        scripts/bench.sh chart                            draws the chart of the README
 #        scripts/bench.sh cores [ROW]...                   one member on 1, 2, 4 ... cores
 #        scripts/bench.sh etcd-tool [ROW]...               with etcd's load tool, ETCD_BENCHMARK
 set -euo pipefail
 cd "$(dirname "$0")/.."
-scripts/install.sh libssl-dev openssl strace
+scripts/install.sh iproute2 libssl-dev openssl strace
 # The newest etcd available; without any of these, that of the Python environment.
 export ETCD_V3_REFERENCE=${ETCD_V3_REFERENCE:-${ETCD_REFERENCE_3_7:-${ETCD_REFERENCE_3_6:-}}}
 ETCD_SWIFT_BINARY=${ETCD_SWIFT_BINARY:-$(scripts/build.sh)}
-if [ -z "${LOAD_GENERATOR:-}" ] && [ "${1:-}" != overload ]; then
+if [ -z "${LOAD_GENERATOR:-}" ] && [ "${1:-}" != overload ] && [ "${1:-}" != catchup ]; then
     ETCD_SWIFT_BENCH=1 scripts/swift.sh build -c release --product load-generator >&2
     LOAD_GENERATOR=$PWD/.build/release/load-generator
 fi
@@ -24,7 +25,7 @@ export ETCD_SWIFT_BINARY LOAD_GENERATOR
 venv=$(scripts/venv.sh)
 case ${1:-} in
 large | scale | sizes | space | hostile | store | cold | fleet | archive | chart) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" ;;
-cores | overload) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" "${@:2}" ;;
+cores | overload | catchup) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" "${@:2}" ;;
 etcd-tool) exec "$venv/bin/python" Tests/Benchmarks/v3tool.py "${@:2}" ;;
 esac
 loads=() disks=() services=

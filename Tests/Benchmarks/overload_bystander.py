@@ -1,5 +1,5 @@
-"""The small client that runs beside each load of v3overload.py. It keeps a lease alive, and puts and gets a
-key. It has its own process, so that the load's clients do not add to its latency."""
+"""The small client that runs beside each load of v3overload.py and v3catchup.py. It keeps a lease alive, and
+puts and gets a key. It has its own process, so that the load's clients do not add to its latency."""
 
 import contextlib
 import functools
@@ -32,7 +32,7 @@ class Progress:
     """Repeats `operation` on a thread, and measures the time to each success, including retries."""
 
     def __init__(self, operation, pause):
-        self.completed, self.since = [], time.monotonic()
+        self.completed, self.ends, self.since = [], [], time.monotonic()
         threading.Thread(target=self._repeat, args=(operation, pause), daemon=True).start()
 
     def _repeat(self, operation, pause):
@@ -40,6 +40,7 @@ class Progress:
             while not operation():
                 time.sleep(PAUSE_SECONDS)
             self.completed.append(time.monotonic() - self.since)
+            self.ends.append(time.monotonic())
             self.since = time.monotonic() + pause
             time.sleep(pause)
 
@@ -72,6 +73,7 @@ def main(url, metadata):
     latencies = sorted(keep_alives.latencies() + puts.latencies() + gets.latencies())
     print(json.dumps({"kept_lease": kept_lease, "worst_seconds": latencies[-1],
                       "p99_seconds": latencies[len(latencies) * 99 // 100],
+                      "requests": [*zip(puts.ends, puts.completed), *zip(gets.ends, gets.completed)],
                       "puts": len(puts.completed)}), flush=True)
     # The threads may wait for a member that was killed.
     os._exit(0)

@@ -13,8 +13,12 @@ extension PeerTransport {
         guard messages.contains(where: { $0.kind == .snapshot }) else { return send(messages) }
         send(messages.filter { $0.kind != .snapshot })
         for message in messages where message.kind == .snapshot {
-            let database = databases.take(for: message.to)
-            sendSnapshot(message, database: database.map { SnapshotImage(pinned: $0) })
+            let image = databases.take(for: message.to).map {
+                SnapshotImage(pinned: $0) { [peer = message.to] count, isComplete in
+                    databases.noteSent(count, to: peer, isComplete: isComplete)
+                }
+            }
+            sendSnapshot(message, database: image)
         }
     }
 
@@ -31,10 +35,14 @@ extension PeerTransport {
 
 private struct SnapshotImage: DatabaseImage {
     let pinned: BackendSnapshot
+    /// Called after each read, with its size, and whether it has reached the end.
+    var onRead: @Sendable (Int, Bool) -> Void = { _, _ in }
 
     var imageBytes: Int { pinned.imageBytes }
 
     func readImage(at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws -> Int {
-        try pinned.readImage(at: offset, into: buffer)
+        let count = try pinned.readImage(at: offset, into: buffer)
+        onRead(count, offset + count == imageBytes)
+        return count
     }
 }

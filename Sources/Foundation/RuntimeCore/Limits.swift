@@ -37,22 +37,15 @@ package enum Limits {
     package static let appendMessageBytesMax = 1 << 20
     /// The most append messages in flight to one follower (etcd's value).
     package static let inflightAppendsMax = 512
+    /// The most bytes of entries in flight to one follower, which stay in the leader's memory until
+    /// they are sent. They fill a link of 1 Gbit/s with a round trip of 250 ms.
+    package static let inflightBytesMax = 32 << 20
     /// The most bytes of committed entries in one `Ready`, and so in one message to the apply role.
     /// It does not limit a run of that role, which takes all waiting messages before it replies.
     package static let applyBatchBytesMax = 4 << 20
-    /// The number of applied entries that stay in memory for slow followers (etcd's value).
-    package static let snapshotCatchUpEntries: UInt64 = 5_000
-    /// How long the leader gives a follower to restore a received snapshot. During this time, the
-    /// leader keeps all entries that follow the snapshot. Restoring ten million keys takes a
-    /// quarter of this time.
-    package static let snapshotRestoreMilliseconds: UInt64 = 60_000
-    /// The most bytes of applied entries that stay in memory for followers that do not respond. A
-    /// follower that is further behind receives a snapshot. For followers that respond, up to
-    /// `snapshotCatchUpEntries` entries are kept, within a quarter of the memory.
-    package static let catchUpBytesMax = 64 << 20
-    /// The most bytes of applied entries that stay in memory in a cluster of one member. It is
-    /// enough that a second member, added early, needs no snapshot.
-    package static let loneCatchUpBytesMax = 256 << 10
+    /// The most bytes of applied entries that stay in memory. They only save reads: a follower that
+    /// needs older entries gets them from the WAL.
+    package static let logCacheBytes = 2 << 20
     /// The size at which a WAL segment is finished (etcd's value).
     package static let walSegmentBytes = 64_000_000
     /// A snapshot is saved after this many bytes of entries, however few the entries are. The

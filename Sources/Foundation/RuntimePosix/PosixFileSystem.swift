@@ -135,6 +135,18 @@ package struct PosixFileSystem: FileSystem, Sendable {
         guard statvfs(path, &status) == 0, status.f_blocks > 0 else { return nil }
         return Int(clamping: status.f_bavail &* status.f_frsize)
     }
+
+    /// Returns whether both paths are on one file system.
+    package func shareSpace(_ path: String, _ other: String) -> Bool {
+        var (first, second) = (statvfs(), statvfs())
+        var (firstFile, secondFile) = (stat(), stat())
+        guard statvfs(path, &first) == 0, statvfs(other, &second) == 0,
+            stat(path, &firstFile) == 0, stat(other, &secondFile) == 0
+        else { return false }
+        // Subvolumes and overlays have their own device numbers, but the same size and free space.
+        return firstFile.st_dev == secondFile.st_dev
+            || first.f_blocks == second.f_blocks && first.f_bavail == second.f_bavail
+    }
 }
 
 /// An open file of the operating system. One thread at a time may use it.

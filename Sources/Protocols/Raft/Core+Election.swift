@@ -157,7 +157,7 @@ extension Core {
             return
         }
         for member in tracker.members.indices where tracker.members[member].id != id {
-            tracker.members[member].quorumChecked()
+            tracker.members[member].recentActive = false
         }
     }
 

@@ -79,9 +79,12 @@ extension Core {
         guard !progress.isPaused else { return false }
         let previous = progress.next - 1
         // An append names the entry before its first one, by which the follower checks that the
-        // logs match up to there (paper 5.3). If that entry is compacted, only a snapshot helps.
-        guard let previousTerm = log.term(at: previous), previous >= log.base.index else {
-            wantSnapshot(member)
+        // logs match up to there (paper 5.3).
+        let isInMemory = previous >= log.base.index
+        guard isInMemory || !progress.takesEntries,
+            let previousTerm = log.term(at: previous) ?? progress.previousTerm
+        else {
+            wantEntries(member)
             return false
         }
         let entries =
@@ -90,24 +93,54 @@ extension Core {
                 from: progress.next, through: log.lastIndex, bytesMax: settings.maxMessageBytes)
             : []
         guard evenIfEmpty || !entries.isEmpty else { return false }
-        tracker.members[member].sent(
-            entries: entries.count, bytes: entries.reduce(0) { $0 + $1.data.count },
-            commit: log.committed)
-        send(
-            Message(
-                .append, to: progress.id, logTerm: previousTerm, index: previous,
-                entries: entries, commit: log.committed))
+        sendAppend(member, entries, previousTerm: previousTerm)
         return true
     }
 
-    /// Requests a snapshot from the driver for a member whose next entries are compacted. Does
-    /// nothing if the member is not active, or if a request is already open.
-    private mutating func wantSnapshot(_ member: Int) {
-        guard tracker.members[member].recentActive, !tracker.members[member].snapshotWanted else {
+    /// Sends entries that begin at the member's `next` index.
+    private mutating func sendAppend(_ member: Int, _ entries: [Entry], previousTerm: Term) {
+        let previous = tracker.members[member].next - 1
+        tracker.members[member].sent(entries, previousTerm: previousTerm, commit: log.committed)
+        send(
+            Message(
+                .append, to: tracker.members[member].id, logTerm: previousTerm, index: previous,
+                entries: entries, commit: log.committed))
+    }
+
+    /// Requests the member's next entries from the driver. Does nothing if the member is not
+    /// active, or if a request for it is already open.
+    private mutating func wantEntries(_ member: Int) {
+        let progress = tracker.members[member]
+        guard progress.recentActive, progress.entriesWanted == nil, !progress.snapshotWanted else {
             return
         }
-        tracker.members[member].snapshotWanted = true
-        snapshotsWanted.append(tracker.members[member].id)
+        let request = EntriesRequest(
+            member: progress.id, after: progress.next - 1, termMax: progress.termMax,
+            through: log.applied, bytesMax: settings.maxMessageBytes)
+        tracker.members[member].entriesWanted = request
+        entriesWanted.append(request)
+    }
+
+    /// Sends the entries that the driver has read. If there are none, requests a snapshot.
+    mutating func provideEntries(_ stored: StoredEntries?, for request: EntriesRequest) {
+        guard raftState == .leader, let member = tracker.position(of: request.member),
+            tracker.members[member].entriesWanted == request
+        else { return }
+        tracker.members[member].entriesWanted = nil
+        let progress = tracker.members[member]
+        // A response of the member may have changed what it needs since the request.
+        if progress.next - 1 == request.after, progress.termMax == request.termMax {
+            guard let stored else {
+                tracker.members[member].snapshotWanted = true
+                snapshotsWanted.append(request.member)
+                return
+            }
+            if tracker.members[member].goBack(to: stored.entries[0].index), !progress.isPaused {
+                let entries = progress.takesEntries ? stored.entries : []
+                sendAppend(member, entries, previousTerm: stored.previousTerm)
+            }
+        }
+        while sendAppend(member, evenIfEmpty: false) {}
     }
 
     /// Sends the snapshot that the driver has made for `receiver`. Returns false if it is no longer
@@ -165,16 +198,6 @@ extension Core {
         return true
     }
 
-    /// The index of the last applied entry that all active followers have.
-    var activeMatch: LogIndex {
-        var match = log.applied
-        guard raftState == .leader else { return match }
-        for member in tracker.members where member.id != id && member.isActive {
-            match = min(match, member.match)
-        }
-        return match
-    }
-
     // MARK: Responses of followers
 
     /// Records what a follower has stored, commits what a quorum has, and sends the follower more.
@@ -206,7 +229,7 @@ extension Core {
         case .snapshot:
             // Replication continues from the leader's log, whether the snapshot or entries brought
             // the member this far.
-            if progress.match.next >= log.firstIndex {
+            if progress.match >= min(progress.pendingSnapshot, log.base.index) {
                 tracker.members[member].becomeReplicate()
             }
         case .replicate:
@@ -247,6 +270,10 @@ extension Core {
             return
         }
         if tracker.members[member].state == .replicate { tracker.members[member].becomeProbe() }
+        // The search has reached the end of the memory, so the driver continues it on its disk.
+        if response.logTerm > 0, hint < log.base.index {
+            tracker.members[member].termMax = response.logTerm
+        }
         sendAppend(member, evenIfEmpty: true)
     }
 

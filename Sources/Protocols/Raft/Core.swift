@@ -87,6 +87,7 @@ struct Core: ~Copyable {
     var messages: [Message] = []
     var messagesAfterPersist: [Message] = []
     var readStates: [ReadState] = []
+    var entriesWanted: [EntriesRequest] = []
     var snapshotsWanted: [MemberID] = []
     var events: [RaftEvent] = []
 

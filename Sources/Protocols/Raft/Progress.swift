@@ -30,12 +30,16 @@ struct Inflights: Sendable {
     }
 
     /// Removes the messages whose last index is at most `index`: the member has received them.
-    mutating func free(upTo index: LogIndex) {
+    /// Returns their size.
+    @discardableResult
+    mutating func free(upTo index: LogIndex) -> Int {
+        let before = bytes
         while count > 0 && ring[start].last <= index {
             bytes -= ring[start].bytes
             start = (start + 1) % ring.count
             count -= 1
         }
+        return before - bytes
     }
 
     mutating func removeAll() {
@@ -60,8 +64,8 @@ struct Inflights: Sendable {
 ///   `replicate`.
 /// - In `replicate`, it assumes that appends arrive, and advances `next` as it sends them, up to a
 ///   window of unacknowledged messages. A rejection or a broken connection leads to `probe`.
-/// - In `snapshot`, the member needs entries that are compacted. The leader sends no appends until
-///   the transfer ends or the member acknowledges enough.
+/// - In `snapshot`, the member needs entries that the driver does not provide. The leader sends no
+///   appends until the transfer ends or the member acknowledges enough.
 struct Progress: Sendable {
     let id: MemberID
     /// The member has acknowledged all entries up to here as durable.
@@ -71,12 +75,16 @@ struct Progress: Sendable {
     private(set) var state: MemberProgress.State = .probe
     /// In snapshot state: the index of the snapshot in flight.
     private(set) var pendingSnapshot: LogIndex = 0
+    /// The request for this member's next entries that the driver has not responded to yet.
+    var entriesWanted: EntriesRequest?
+    /// In probe state: the member has no higher term before `next`.
+    var termMax = Term(.max)
+    /// The entry before `next` at the time of the last append.
+    private var previous: LogPosition?
     /// Whether a snapshot for this member has been requested from the driver and not provided yet.
     var snapshotWanted = false
     /// Whether the member has responded since the last quorum check.
     var recentActive = false
-    /// Whether the member had responded between the last two quorum checks.
-    private var wasActive = false
     /// The leader's ticks since the last response of the member, or since the start of the term.
     var silentTicks = 0
     /// Whether appends are paused until the next heartbeat response or, in replicate state, until
@@ -89,6 +97,7 @@ struct Progress: Sendable {
     /// The highest commit index sent to the member.
     private(set) var sentCommit: LogIndex = 0
     private var inflights: Inflights
+    private var acknowledgedBytes = 0
 
     init(id: MemberID, next: LogIndex, window: Inflights) {
         self.id = id
@@ -101,6 +110,10 @@ struct Progress: Sendable {
     /// response restarts the replication to a member that has lost messages.
     var takesEntries: Bool { state == .replicate ? !inflights.isFull : !hasProbed }
 
+    /// The term of the entry before `next`, if the last append has shown it. An append without
+    /// entries needs it, even when that entry is no longer in memory.
+    var previousTerm: Term? { previous?.index == next - 1 ? previous?.term : nil }
+
     /// True if an append must not be sent now.
     var isPaused: Bool { state == .snapshot || flowPaused }
 
@@ -111,23 +124,15 @@ struct Progress: Sendable {
         self.next = max(next, match.next)
         sentCommit = 0
         recentActive = false
-        wasActive = false
         silentTicks = 0
+        previous = nil
+        entriesWanted = nil
         snapshotWanted = false
     }
-
-    /// Whether the member has responded recently. False after at least an election timeout without
-    /// a response.
-    var isActive: Bool { recentActive || wasActive }
 
     mutating func responded() {
         recentActive = true
         silentTicks = 0
-    }
-
-    mutating func quorumChecked() {
-        wasActive = recentActive
-        recentActive = false
     }
 
     mutating func becomeProbe() {
@@ -199,14 +204,25 @@ struct Progress: Sendable {
         return true
     }
 
-    /// Records an append with this number of entries. In probe state, `next` does not advance, so
-    /// the leader probes at the same index again if the append is lost.
-    mutating func sent(entries: Int, bytes: Int, commit: LogIndex) {
+    /// Moves `next` back to `index`, because the logs cannot match at a later one. Returns false if
+    /// that contradicts an acknowledgement; `next` then stays.
+    mutating func goBack(to index: LogIndex) -> Bool {
+        termMax = Term(.max)
+        guard index > match else { return false }
+        next = index
+        return true
+    }
+
+    /// Records an append. In probe state, `next` does not advance, so the leader probes at the same
+    /// index again if the append is lost.
+    mutating func sent(_ entries: [Entry], previousTerm: Term, commit: LogIndex) {
         sentCommit = max(sentCommit, commit)
-        if state == .replicate, entries > 0 {
-            next = next + entries
-            inflights.add(next - 1, bytes: bytes)
-        } else if entries > 0 {
+        previous = LogPosition(index: next - 1, term: previousTerm)
+        if state == .replicate, let last = entries.last {
+            next = last.index.next
+            previous = LogPosition(index: last.index, term: last.term)
+            inflights.add(last.index, bytes: entries.reduce(0) { $0 + $1.sizeEstimateBytes })
+        } else if !entries.isEmpty {
             hasProbed = true
         }
         flowPaused = !takesEntries
@@ -217,7 +233,7 @@ struct Progress: Sendable {
 
     /// Frees the window of the appends up to `index`.
     mutating func acknowledged(upTo index: LogIndex) {
-        inflights.free(upTo: index)
+        acknowledgedBytes += inflights.free(upTo: index)
         flowPaused = inflights.isFull
     }
 
@@ -230,13 +246,15 @@ struct Progress: Sendable {
     var status: MemberProgress {
         MemberProgress(
             id: id, match: match, next: next, state: state, recentActive: recentActive,
-            isLearner: isLearner)
+            isLearner: isLearner, needsSnapshot: snapshotWanted || state == .snapshot,
+            silentTicks: silentTicks, acknowledgedBytes: acknowledgedBytes)
     }
 
     private mutating func resetState(to state: MemberProgress.State) {
         self.state = state
         flowPaused = false
         hasProbed = false
+        termMax = Term(.max)
         pendingSnapshot = 0
         inflights.removeAll()
     }

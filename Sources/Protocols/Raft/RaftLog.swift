@@ -48,6 +48,8 @@ struct RaftLog {
     private var appliedBytes = 0
     /// The size of the committed entries after `base`.
     private var committedBytes = 0
+    /// The size of all entries that were committed since startup.
+    private(set) var committedBytesTotal = 0
     /// The newest snapshot on this member; the term at its index stays known after compaction.
     private(set) var newestSnapshot: LogPosition
 
@@ -202,7 +204,9 @@ struct RaftLog {
     mutating func commit(to index: LogIndex) -> Bool {
         guard index > committed else { return false }
         precondition(index <= lastIndex, "committed beyond the log")
-        committedBytes += bytes(after: committed, through: index)
+        let added = bytes(after: committed, through: index)
+        committedBytes += added
+        committedBytesTotal += added
         committed = index
         return true
     }
@@ -306,10 +310,9 @@ struct RaftLog {
         return storage[slot(index.next)...slot(last)].reduce(0) { $0 + $1.sizeEstimateBytes }
     }
 
-    /// Drops the oldest applied entries, but none after `end`, until the remaining applied entries
-    /// have at most `bytesMax` bytes.
-    mutating func compact(toBytes bytesMax: Int, upTo end: LogIndex) {
-        while appliedBytes > bytesMax, base.index < end { compact(upTo: firstIndex) }
+    /// Drops the oldest applied entries until the remaining ones have at most `bytesMax` bytes.
+    mutating func compact(toBytes bytesMax: Int) {
+        while appliedBytes > bytesMax { compact(upTo: firstIndex) }
     }
 
     mutating func compact(upTo index: LogIndex) {
@@ -339,5 +342,5 @@ struct RaftLog {
 
 extension Entry {
     /// Approximates the encoded size for limits: the payload plus index, term and kind.
-    var sizeEstimateBytes: Int { data.count + 16 }
+    package var sizeEstimateBytes: Int { data.count + 16 }
 }

@@ -6,6 +6,8 @@ package struct RaftStatus: Sendable, Hashable {
     package var term: Term
     package var vote: MemberID
     package var commit: LogIndex
+    /// The size of the entries that were committed since startup.
+    package var committedBytes: Int
     package var applied: LogIndex
     package var firstIndex: LogIndex
     package var lastIndex: LogIndex
@@ -34,4 +36,10 @@ package struct MemberProgress: Sendable, Hashable {
     package var state: State
     package var recentActive: Bool
     package var isLearner: Bool
+    /// Whether a snapshot for the member is being made or sent.
+    package var needsSnapshot: Bool
+    /// The ticks since the last response of the member, or since the start of the term.
+    package var silentTicks: Int
+    /// The size of the entries that the member has acknowledged in replicate state. It only grows.
+    package var acknowledgedBytes: Int
 }

@@ -134,6 +134,14 @@ package struct RawNode: ~Copyable {
         core.reportSnapshot(id, succeeded: succeeded)
     }
 
+    /// Responds to a request of `Ready.entriesWanted`, at any later time. Until then, the follower
+    /// gets no entries.
+    ///
+    /// - Parameter stored: `nil` if the follower is to get a snapshot instead.
+    package mutating func provideEntries(_ stored: StoredEntries?, for request: EntriesRequest) {
+        core.provideEntries(stored, for: request)
+    }
+
     /// Provides a snapshot requested by `Ready.snapshotsWanted`. Returns true if the next `Ready`
     /// sends it; the driver then reports the end of the transfer with `reportSnapshot`. False if
     /// the snapshot is no longer needed.
@@ -162,19 +170,9 @@ package struct RawNode: ~Copyable {
     /// Removes entries up to `index` from memory. `index` must be applied.
     package mutating func compactLog(upTo index: LogIndex) { core.log.compact(upTo: index) }
 
-    /// Drops the oldest applied entries from memory until at most `entriesMax` are left. While the
-    /// rest is larger than `bytesMax` bytes, it also drops entries that all active followers have.
-    package mutating func compactLog(keeping entriesMax: UInt64, bytesMax: Int) {
-        let applied = core.log.applied.rawValue
-        if applied > entriesMax { core.log.compact(upTo: LogIndex(applied - entriesMax)) }
-        core.log.compact(toBytes: bytesMax, upTo: core.activeMatch)
-    }
-
-    /// Drops the oldest applied entries from memory until the rest has at most `bytesMax` bytes,
-    /// even if followers need them.
-    package mutating func compactLog(toBytes bytesMax: Int) {
-        core.log.compact(toBytes: bytesMax, upTo: core.log.applied)
-    }
+    /// Drops the oldest applied entries from memory until the rest has at most `bytesMax` bytes. If
+    /// a follower needs them, the core asks for them with `Ready.entriesWanted`.
+    package mutating func compactLog(toBytes bytesMax: Int) { core.log.compact(toBytes: bytesMax) }
 
     /// Reports that a snapshot is durable. The term at its index stays known after compaction.
     package mutating func snapshotTaken(_ metadata: SnapshotMetadata) {
@@ -189,7 +187,8 @@ package struct RawNode: ~Copyable {
         core.log.hasEntriesToPersist || core.log.hasEntriesToApply || !core.messages.isEmpty
             || !core.messagesAfterPersist.isEmpty || core.log.snapshotToHandOut != nil
             || hardState != lastHardState || core.softState != lastSoftState
-            || !core.readStates.isEmpty || !core.snapshotsWanted.isEmpty || !core.events.isEmpty
+            || !core.readStates.isEmpty || !core.entriesWanted.isEmpty
+            || !core.snapshotsWanted.isEmpty || !core.events.isEmpty
     }
 
     /// The hard state to write with the entries returned so far. If this member is the only voter,
@@ -227,6 +226,7 @@ package struct RawNode: ~Copyable {
         swap(&ready.messages, &core.messages)
         swap(&ready.messagesAfterPersist, &core.messagesAfterPersist)
         swap(&ready.readStates, &core.readStates)
+        swap(&ready.entriesWanted, &core.entriesWanted)
         swap(&ready.snapshotsWanted, &core.snapshotsWanted)
         swap(&ready.events, &core.events)
         ready.committed = core.log.takeEntriesToApply(
@@ -286,7 +286,8 @@ package struct RawNode: ~Copyable {
     package var status: RaftStatus {
         RaftStatus(
             id: core.id, term: core.term, vote: core.vote, commit: core.log.committed,
-            applied: core.log.applied, firstIndex: core.log.firstIndex,
+            committedBytes: core.log.committedBytesTotal, applied: core.log.applied,
+            firstIndex: core.log.firstIndex,
             lastIndex: core.log.lastIndex, leader: core.leader, raftState: core.raftState,
             leadTransferee: leadTransferee, confState: core.tracker.configuration,
             progress: core.raftState == .leader ? core.tracker.members.map(\.status) : [])

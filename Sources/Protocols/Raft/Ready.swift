@@ -31,6 +31,45 @@ package struct ReadState: Sendable, Hashable {
     }
 }
 
+/// A leader's request for applied entries that a follower needs, and that are no longer in memory.
+package struct EntriesRequest: Sendable, Hashable {
+    package var member: MemberID
+    /// The last index at which the follower's log may match the leader's.
+    package var after: LogIndex
+    /// The highest term that the follower has up to `after`. Where the leader has a higher one, the
+    /// logs cannot match, so the entries must begin before that place.
+    package var termMax: Term
+    /// The last entry that may be returned. The entries up to it are committed and durable.
+    package var through: LogIndex
+    /// The size limit for the entries. A single larger entry is still returned.
+    package var bytesMax: Int
+
+    package init(
+        member: MemberID, after: LogIndex, termMax: Term = Term(.max), through: LogIndex,
+        bytesMax: Int
+    ) {
+        self.member = member
+        self.after = after
+        self.termMax = termMax
+        self.through = through
+        self.bytesMax = bytesMax
+    }
+}
+
+/// The response to an `EntriesRequest`.
+package struct StoredEntries: Sendable, Hashable {
+    /// The term of the entry before `entries`.
+    package let previousTerm: Term
+    /// At least one entry, without gaps.
+    package let entries: [Entry]
+
+    package init(previousTerm: Term, entries: [Entry]) {
+        precondition(!entries.isEmpty, "A response without entries would be requested again.")
+        self.previousTerm = previousTerm
+        self.entries = entries
+    }
+}
+
 /// One batch of work from the Raft core. The driver (the code that runs the core) must
 /// 1. send `messages` at once (a leader's appends travel in parallel with its own write),
 /// 2. make `snapshot`, then `entries`, then `hardState` durable, in this order,
@@ -55,6 +94,8 @@ package struct Ready: Sendable {
     /// Entries committed *and* durable on this member; each is returned once.
     package var committed: [Entry]
     package var readStates: [ReadState]
+    /// Entries that the driver must read from its disk; respond with `RawNode.provideEntries`.
+    package var entriesWanted: [EntriesRequest] = []
     /// Followers that need a snapshot; respond with `RawNode.provideSnapshot`.
     package var snapshotsWanted: [MemberID]
     /// The events since the last `Ready`, for log messages.

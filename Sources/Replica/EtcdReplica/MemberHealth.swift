@@ -14,6 +14,8 @@ package struct MemberHealth: OptionSet, Sendable, Hashable {
     package static let stopping = MemberHealth(rawValue: 1 << 4)
     /// The member neither votes nor campaigns until it has caught up.
     package static let behind = MemberHealth(rawValue: 1 << 5)
+    /// The member is replacing its state by a snapshot. Only heartbeats report this.
+    static let restoring = MemberHealth(rawValue: 1 << 6)
 
     package let rawValue: UInt8
 

@@ -1,6 +1,7 @@
 //  One replica: the objects that its roles share, and the creation of the roles. Starts no threads
 //  and opens no sockets; the server and the simulator each do that in their own way.
 
+import EtcdBackend
 package import EtcdBackupPolicy
 package import EtcdMembership
 import EtcdProto
@@ -19,7 +20,8 @@ package struct ReplicaConfiguration: Sendable {
     package var preVote: Bool
     package var initialElectionTickAdvance: Bool
     package var snapshotCount: UInt64
-    package var snapshotCatchUpEntries: UInt64
+    /// `nil` unless the operator has set `--snapshot-catchup-entries`.
+    package var snapshotCatchUpEntries: UInt64?
     package var maxSnapshots: Int
     package var maxWALs: Int
     package var maxLearners: Int
@@ -50,7 +52,7 @@ package struct ReplicaConfiguration: Sendable {
         name: String, clientURLs: [String], heartbeatMilliseconds: UInt64 = 100,
         electionMilliseconds: UInt64 = 1_000, preVote: Bool = true,
         initialElectionTickAdvance: Bool = true, snapshotCount: UInt64 = 100_000,
-        snapshotCatchUpEntries: UInt64 = Limits.snapshotCatchUpEntries,
+        snapshotCatchUpEntries: UInt64? = nil,
         maxSnapshots: Int = 5, maxWALs: Int = 5, maxLearners: Int = 1,
         maxRequestBytes: Int = Limits.requestBytesMax, strictReconfigCheck: Bool = true,
         slowApplyMilliseconds: UInt64 = 100, maxTxnOperations: Int = 128,
@@ -144,13 +146,14 @@ package final class Replica: Sendable {
         var sensors = ConsensusRole.Sensors()
         sensors.link = { peers?.link(to: $0) }
         sensors.applyNanoseconds = applyNanoseconds
+        sensors.snapshotTransfer = { [databases] in databases.transfer(to: $0) }
         let electionTicks = Int(
             configuration.electionMilliseconds / configuration.heartbeatMilliseconds)
         var raft = RaftConfiguration(
             id: members.localID, electionTicks: electionTicks, heartbeatTicks: 1)
         raft.preVote = configuration.preVote
         raft.maxUncommittedBytes = min(raft.maxUncommittedBytes, configuration.memoryBytes / 4)
-        raft.maxInflightBytes = configuration.memoryBytes / 16
+        raft.maxInflightBytes = min(Limits.inflightBytesMax, configuration.memoryBytes / 16)
         var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
             snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)
@@ -183,7 +186,8 @@ package final class Replica: Sendable {
     ) -> WALRole {
         WALRole(
             settings: WALRole.Settings(
-                maxSnapshots: configuration.maxSnapshots, maxWALs: configuration.maxWALs),
+                maxSnapshots: configuration.maxSnapshots, maxWALs: configuration.maxWALs,
+                databaseBytes: { [v3] in v3.backend.sizeBytes }),
             wal: wal, snapshotter: snapshotter, status: status, metrics: metrics, clock: clock,
             logger: logger, now: clock.monotonic(), onWritten: onWritten)
     }

@@ -82,6 +82,8 @@ package enum ConsensusInput: Sendable {
     /// From the apply role: the membership change at `index` is applied. If the apply role has
     /// rejected it, the value is a change without effect.
     indirect case confChangeApplied(ConfChangeV2, index: LogIndex)
+    /// The result of `.readEntries`.
+    indirect case entriesRead(EntryRead, Result<StoredEntries, EntryRead.Refusal>)
     /// From the apply role, in response to `.snapshotWanted`.
     case snapshotReady(Snapshot, peer: MemberID)
     case peerUnreachable(MemberID)
@@ -106,6 +108,10 @@ package enum ConsensusOutput: Sendable {
     /// The received snapshot is durable: replace the state by it.
     case restore(Snapshot)
     indirect case confState(ConfState)
+    /// Read entries for a follower from the WAL, on a thread that may wait for the disk.
+    indirect case readEntries(EntryRead)
+    /// Write nothing more into the corrupted WAL segment with this sequence number.
+    case leaveSegment(UInt64)
     case snapshotWanted(MemberID)
     /// Reads that may be served once `index` is applied.
     case readConfirmed(index: LogIndex, ids: [UInt64])
@@ -126,7 +132,7 @@ package enum WALInput: Sendable {
     case append(WALRequest)
     /// From the apply role: a snapshot of the local state.
     case saveSnapshot(Snapshot)
-    /// From the apply role: write nothing more into the segment with this sequence number.
+    /// Write nothing more into the segment with this sequence number.
     case leaveSegment(UInt64)
     /// Write what is waiting, and release the files.
     case close

@@ -49,7 +49,9 @@ package final class ReplicaStatus: Sendable {
     private let acknowledgements = Locked<[MemberID: Acknowledgement]>([:])
     private let predecessorValue = Locked<Predecessor?>(nil)
     private let partingTermValue = Atomic<UInt64>(0)
+    private let followerLagsValue = Locked<[FollowerLag]>([])
     let revocations = PendingRevocations()
+    package let retention = WALRetention()
 
     package init() {}
 
@@ -167,7 +169,13 @@ package final class ReplicaStatus: Sendable {
     /// The number of watch commands that the apply role has received but not executed.
     package var watchBacklog: Int { watchBacklogValue.load(ordering: .sequentiallyConsistent) }
 
-    /// The part of the WAL that the scrub may read; `nil` before the WAL role exists.
+    /// The followers that are catching up with this leader.
+    package internal(set) var followerLags: [FollowerLag] {
+        get { followerLagsValue.withLock { $0 } }
+        set { followerLagsValue.withLock { $0 = newValue } }
+    }
+
+    /// The part of the WAL that other threads may read; `nil` before the WAL role exists.
     var durableWAL: DurableWAL? { durableWALValue.withLock { $0 } }
 
     func publish(durableWAL: DurableWAL) { durableWALValue.withLock { $0 = durableWAL } }

@@ -80,6 +80,9 @@ struct SegmentReader {
     /// Advances past a frame that `step` returned.
     mutating func accept(_ frame: Bytes) { offset += Frame.headerBytes + frame.count }
 
+    /// Continues at another frame, whose offset is `start`.
+    mutating func seek(to start: Int) { offset = start }
+
     /// Advances by one word.
     mutating func skipWord() { offset += Frame.headerBytes }
 

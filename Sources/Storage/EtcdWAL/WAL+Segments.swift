@@ -127,20 +127,47 @@ extension WAL {
         finished.removeFirst(first)
     }
 
+    /// The free space on the disk of the WAL; `nil` if it is not known.
+    package var availableBytes: Int? { directory.fileSystem.availableBytes(at: directory.path) }
+
+    /// Returns the approximate size of the segments that `purge` would delete if it did not keep
+    /// the entries from `index` on.
+    package func bytes(beyond number: Int, from index: LogIndex) throws(WALError) -> Int {
+        try withFileErrors { () throws(FileError) in
+            try surplus(beyond: number, keepingEntriesFrom: nil).count
+                - surplus(beyond: number, keepingEntriesFrom: index).count
+        } * segmentBytes
+    }
+
+    /// Returns the segments that `purge` deletes, oldest first.
+    private func surplus(beyond number: Int, keepingEntriesFrom index: LogIndex?)
+        throws(FileError) -> [SegmentName]
+    {
+        guard number > 0 else { return [] }
+        let names = try directory.segments()
+        var oldestKept = (finished.first ?? tail.segment).name
+        if let index, let needed = names.last(where: { $0.firstIndex <= index }) {
+            oldestKept = min(oldestKept, needed)
+        }
+        return names.dropLast(number).filter { $0 < oldestKept }
+    }
+
     /// Deletes the oldest released segments while there are more than `number` segments in total. A
     /// `number` of 0 keeps all, as in etcd.
     ///
-    /// - Parameter limit: the maximum number of segments that this call deletes.
+    /// - Parameters:
+    ///   - index: the segments with this entry and all later ones stay. If the entry has already
+    ///     been deleted, the later ones are of no use, and do not stay.
+    ///   - limit: the maximum number of segments that this call deletes.
     /// - Returns: the former paths of the deleted segments.
-    package func purge(keeping number: Int, limit: Int = .max) throws(WALError) -> [String] {
+    package func purge(keeping number: Int, entriesFrom index: LogIndex? = nil, limit: Int = .max)
+        throws(WALError) -> [String]
+    {
         try checkUsable()
-        guard number > 0 else { return [] }
-        let oldestHeld = (finished.first ?? tail.segment).name
         return try withFileErrors { () throws(FileError) in
-            let names = try directory.segments()
             var purged: [String] = []
             // Oldest first, so that a crash leaves no gap.
-            for name in names.dropLast(number).prefix(limit) where name < oldestHeld {
+            for name in try surplus(beyond: number, keepingEntriesFrom: index).prefix(limit) {
                 let path = directory.path(of: name)
                 try directory.fileSystem.remove(path)
                 purged.append(path)

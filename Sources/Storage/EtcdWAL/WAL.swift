@@ -40,7 +40,7 @@ package final class WAL {
     /// The encoded IDs of the member and the cluster. Every segment begins with a copy.
     let metadata: Bytes
     /// A segment is full at this size.
-    let segmentBytes: Int
+    package let segmentBytes: Int
     /// Locked segments before the tail, oldest first.
     var finished: [HeldSegment]
     var tail: Tail

@@ -2,39 +2,8 @@
 //  member runs. It reads from the disk itself, not from the page cache.
 
 import EtcdProto
-package import Raft
+import Raft
 package import RuntimeCore
-
-/// A position between two records of the WAL.
-struct LogPosition: Sendable, Equatable {
-    /// The sequence number of the segment.
-    var segment: UInt64
-    var offset = 0
-    /// The running checksum at this position; `nil` if it is not known.
-    var checksum: UInt32?
-}
-
-/// A description of the durable WAL segments and the snapshot file that the next startup would
-/// read. The data that it describes does not change as long as the member needs it.
-package struct DurableWAL: Sendable {
-    let directory: String
-    /// The sequence number of the first segment that the next startup reads.
-    package let firstSegment: UInt64
-    /// The segment that is being written, and the index in its name.
-    package let tail: (sequence: UInt64, firstIndex: LogIndex)
-    let end: LogPosition
-    let snapshotDirectory: String
-    let snapshot: String?
-
-    package init(_ wal: WAL, _ snapshotter: Snapshotter) {
-        directory = wal.directory.path
-        firstSegment = (wal.finished.first ?? wal.tail.segment).name.sequence
-        tail = (wal.tail.segment.name.sequence, wal.tail.segment.name.firstIndex)
-        end = wal.syncedEnd
-        snapshotDirectory = snapshotter.directory
-        snapshot = snapshotter.newestInLog
-    }
-}
 
 /// One pass that verifies everything that was durable when the pass began. Its steps can run on any
 /// thread.
@@ -152,37 +121,15 @@ package struct WALScrub: Sendable {
     }
 
     private mutating func readRecord(_ reader: inout SegmentReader) throws(FileError) -> String? {
-        let isLast = position.segment == log.end.segment
-        if isLast, position.offset >= log.end.offset {
-            guard position == log.end else { return "these are not the records that were written" }
-            position = LogPosition(segment: position.segment + 1)
-            return nil
-        }
-        switch try reader.step() {
-        case .cutShort(let reason), .invalid(let reason): return reason
-        case .end:
-            if isLast || position.offset == 0 {
-                return "records that were already durable are missing"
-            }
-            // If the segment has lost records, the head of the next one has another checksum.
-            position = LogPosition(segment: position.segment + 1, checksum: position.checksum)
-        case .frame(let frame, let size):
-            guard let record = try? WALRecord(decoding: frame[0..<size]) else {
-                return "an invalid record"
-            }
-            if record.kind == .crc {
-                guard record.crc == position.checksum ?? record.crc else {
-                    return "the segment does not continue the previous segment"
-                }
-            } else if record.crc != CRC32C.extend(position.checksum ?? 0, with: record.data) {
-                return "a record does not match its checksum"
-            }
+        var next = position
+        switch try next.advance(with: &reader, upTo: log.end) {
+        case .invalid(let reason): return reason
+        case .endOfSegment: break
+        case .record(let record):
             if let problem = content.check(record, at: position.offset) { return problem }
-            reader.accept(frame)
-            bytes += reader.offset - position.offset
-            position.offset = reader.offset
-            position.checksum = record.crc
+            bytes += next.offset - position.offset
         }
+        position = next
         return nil
     }
 }

@@ -1,6 +1,8 @@
 //  The samples of a member's `/metrics` page.
 
 import EtcdProto
+import EtcdReplica
+import Raft
 import RuntimeCore
 
 /// One parsed response of `/metrics`. Samples of the same metric with different labels are summed.
@@ -39,6 +41,8 @@ struct MetricsReading: Sendable {
     private(set) var failingHandshakes: Set<UInt64> = []
     /// The free bytes on the file systems of the directories `data` and `wal`.
     private(set) var availableBytes: [String: Int] = [:]
+    /// The followers that catch up with this member, by their IDs.
+    private(set) var followerLags: [UInt64: FollowerLag] = [:]
     /// How often the member has received the call Status, which few clients make.
     private(set) var statusCalls: Double?
 
@@ -81,6 +85,18 @@ struct MetricsReading: Sendable {
             if let peer = id("member_id") { failingHandshakes.insert(peer) }
         case "etcd_swift_disk_available_bytes":
             if let directory = label("directory") { availableBytes[directory] = max(0, Int(value)) }
+        case "etcd_swift_catch_up_entries":
+            guard let member = id("member_id") else { break }
+            followerLags[member] = FollowerLag(
+                member: MemberID(member),
+                step: label("step").flatMap(FollowerLag.Step.init) ?? .entries, entries: Int(value),
+                obstacle: label("obstacle").flatMap(FollowerLag.Obstacle.init))
+        case "etcd_swift_catch_up_bytes_per_second":
+            guard let member = id("member_id"), let lag = followerLags[member] else { break }
+            var rates = lag.rates ?? FollowerLag.Rates(received: 0, written: 0)
+            if label("kind") == "received" { rates.received = Int(value) }
+            if label("kind") == "written" { rates.written = Int(value) }
+            followerLags[member]?.rates = rates
         case "grpc_server_started_total" where label("grpc_method") == "Status": statusCalls = value
         case "etcd_server_id": memberID = id("server_id")
         case "etcd_server_version": serverVersion = label("server_version")

@@ -147,6 +147,9 @@ struct ManualTests {
         let (text, code) = check(["--config-file=/c"], files: ["/c": sample])
         #expect(code == 0, "\(text)")
         #expect(!text.contains("unrecognized") && !text.contains("no effect"), "\(text)")
+        // Even its default value would replace the decision by size.
+        #expect(
+            started(load(["--config-file=/c"], files: ["/c": sample]))?.setsCatchupEntries == false)
         for setting in current {
             guard let key = setting.yamlKey?.split(separator: ".").last else { continue }
             let isThere = [0, 2, 4, 6].contains { depth in

@@ -266,7 +266,9 @@ struct ValidationTests {
     func zeroCounts() {
         let zero = started(load(["--snapshot-count=0", "--snapshot-catchup-entries=0"]))
         #expect(zero?.snapshotCount == 100_000)
-        #expect(zero?.snapshotCatchupEntries == 5_000)
+        #expect(zero?.snapshotCatchupEntries == 5_000 && zero?.setsCatchupEntries == false)
+        #expect(started(load([]))?.setsCatchupEntries == false)
+        #expect(started(load(["--snapshot-catchup-entries=5000"]))?.setsCatchupEntries == true)
     }
 
     @Test(

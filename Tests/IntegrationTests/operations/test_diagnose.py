@@ -1,15 +1,11 @@
 """`diagnose` lists what it has checked in a healthy cluster, and names each fault that these tests inject."""
 
-import contextlib
 import datetime
 import email.utils
 import itertools
 import os
 import re
-import select
 import shutil
-import socket
-import socketserver
 import threading
 
 import pytest
@@ -23,6 +19,7 @@ import tls_member
 import v3_reference
 from diagnosis import OF_LOAD, diagnose
 from fault_tools import CHEAP_PASSWORDS, strace
+from relay import Relay
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no such command")
@@ -169,35 +166,6 @@ def test_member_that_waits_to_bootstrap(closing, state):
     assert found["member-waits"]["step"].startswith("start the other members")
     shown = harness.run([harness.OURS, "diagnose", *flags])
     documents.assert_shows("diagnose-member-waits", shown.stdout)
-
-
-class Relay(socketserver.ThreadingTCPServer):
-    """Forwards connections to an address, or to the one that a function returns. `change` gets each part, and
-    returns `None` to close."""
-
-    daemon_threads = True
-
-    def __init__(self, address, change):
-        super().__init__(("127.0.0.1", harness.free_port()), None)
-        self.address, self.change = address, change
-        self.url = f"http://127.0.0.1:{self.server_address[1]}"
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def finish_request(self, request, client_address):
-        address = self.address() if callable(self.address) else self.address
-        with contextlib.suppress(OSError), socket.create_connection(address) as other:
-            first = b""
-            while True:
-                for end in select.select([request, other], [], [])[0]:
-                    part = end.recv(65536)
-                    first = first or part
-                    if not part or not (part := self.change(part, first)):
-                        return
-                    (other if end is request else request).sendall(part)
-
-    def close(self):
-        self.shutdown()
-        self.server_close()
 
 
 def test_clocks(cluster, closing):

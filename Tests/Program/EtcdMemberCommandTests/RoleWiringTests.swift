@@ -52,6 +52,7 @@ struct RoleWiringTests {
             replica: replica, mailboxes: mailboxes,
             listeners: RoleRouter.Listeners(
                 send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
+                walReads: ImmediatePool(), files: SimulatedDisk(),
                 peers: { _ in }, event: { _ in }))
     }
 
@@ -132,7 +133,8 @@ struct RoleWiringTests {
                     if !responses.isEmpty {
                         mailboxes.consensus.postReserved(.messages(responses))
                     }
-                }, background: ImmediatePool(), syncs: ImmediatePool(), peers: { _ in },
+                }, background: ImmediatePool(), syncs: ImmediatePool(), walReads: ImmediatePool(),
+                files: PosixFileSystem(), peers: { _ in },
                 event: { _ in }))
         wiring.start()
         try await waitUntil { replica.status.leader == local }

@@ -98,6 +98,9 @@ enum Describe {
         for read in ready.readStates {
             lines.append("read \"\(read.context.text)\" may be served at \(read.index)")
         }
+        for wanted in ready.entriesWanted {
+            lines.append("wants the entries after \(wanted.after) for \(wanted.member)")
+        }
         for id in ready.snapshotsWanted { lines.append("wants a snapshot for \(id)") }
         lines += ready.messages.map { "-> " + message($0) }
         lines += ready.messagesAfterPersist.map { "once durable -> " + message($0) }

@@ -156,7 +156,7 @@ struct RawNodeTests {
         let ready = node.ready()
         #expect(ready.committed.isEmpty)
         #expect(ready.hardState?.commit == 4)
-        node.compactLog(keeping: 100, bytesMax: 16)
+        node.compactLog(toBytes: 16)
         #expect(node.status.firstIndex == 4)
     }
 
@@ -183,47 +183,19 @@ struct RawNodeTests {
             try bench.member.node.propose([Self.large])
             bench.collect()
         }
-        bench.member.node.compactLog(keeping: 100, bytesMax: 2_000)
+        bench.member.node.compactLog(toBytes: 2_000)
         #expect(bench.status.firstIndex == 1)
-        bench.member.node.compactLog(keeping: 100, bytesMax: 399)
+        bench.member.node.compactLog(toBytes: 399)
         #expect(bench.status.firstIndex == 9)
-        bench.member.node.compactLog(keeping: 2, bytesMax: 399)
-        #expect(bench.status.firstIndex == 10)
         try bench.member.node.propose([Self.large, Self.large])
         bench.member.node.persisted(bench.member.node.ready().number)
         #expect(bench.member.node.ready().committed.map(\.data) == [Self.large, Self.large])
-        bench.member.node.compactLog(keeping: 100, bytesMax: 0)
+        bench.member.node.compactLog(toBytes: 0)
         #expect(bench.status.firstIndex == 12)
         #expect(bench.status.lastIndex == 13)
         bench.member.node.applied(upTo: 13)
-        bench.member.node.compactLog(keeping: 100, bytesMax: 100)
-        #expect(bench.status.firstIndex == 13)
-    }
-
-    @Test("a compaction to a size keeps what an active follower lacks")
-    func compactionForFollowers() throws {
-        let bench = Bench(checkQuorum: true)
-        bench.lead()
-        for follower in [2, 3] as [MemberID] { _ = bench.acknowledge(from: follower, index: 1) }
-        try bench.member.node.propose([Self.large, Self.large])
-        bench.collect()
-        _ = bench.acknowledge(from: 2, index: 3)
-        #expect(bench.status.applied == 3)
-        func firstIndex(afterTicks ticks: Int) -> LogIndex {
-            for _ in 0..<ticks {
-                bench.member.node.tick()
-                bench.step(Message(.heartbeatResponse, from: 2, term: bench.status.term))
-            }
-            bench.member.node.compactLog(keeping: 100, bytesMax: 0)
-            return bench.status.firstIndex
-        }
-        #expect(firstIndex(afterTicks: 0) == 2)
-        // The first quorum check alone does not make a follower inactive.
-        #expect(firstIndex(afterTicks: 10) == 2)
-        // The limit of the memory applies even to what an active follower lacks.
         bench.member.node.compactLog(toBytes: 100)
-        #expect(bench.status.firstIndex == 3)
-        #expect(firstIndex(afterTicks: 20) == 4)
+        #expect(bench.status.firstIndex == 13)
     }
 
     @Test("proposals are rejected with the reason")
@@ -292,17 +264,15 @@ struct RawNodeTests {
         bench.collect()
         _ = bench.acknowledge(from: 2, index: 4)
         bench.member.compact(keeping: 0)
-        func rejectVote() {
-            bench.step(
-                Message(
-                    .appendResponse, from: 3, term: bench.status.term, index: 0, reject: true))
+        func respond() {
+            _ = bench.acknowledge(from: 3, index: 0)
             bench.step(Message(.heartbeatResponse, from: 3, term: bench.status.term))
         }
-        rejectVote()
-        rejectVote()
+        respond()
+        respond()
         #expect(bench.member.snapshotsWanted == [3])
         bench.member.node.reportSnapshot(3, succeeded: false)
-        rejectVote()
+        respond()
         #expect(bench.member.snapshotsWanted == [3, 3])
         let isSent = bench.member.node.provideSnapshot(bench.member.currentSnapshot, to: 3)
         #expect(isSent)

@@ -24,6 +24,7 @@ private struct FaultPlan {
     let preVote: Bool
     let checkQuorum: Bool
     let tinyMessages: Bool
+    let storesEntries: Bool
 
     init(_ random: inout RandomSource) {
         func sometimes(_ rate: Int, _ random: inout RandomSource) -> Int {
@@ -43,6 +44,7 @@ private struct FaultPlan {
         preVote = random.oneIn(2)
         checkQuorum = random.oneIn(2)
         tinyMessages = random.oneIn(2)
+        storesEntries = random.oneIn(2)
     }
 }
 
@@ -99,6 +101,7 @@ private final class ChaosCluster {
 
     func watch(_ member: TestMember) {
         let id = member.id
+        if plan.storesEntries { member.stored = [:] }
         member.onApply = { [unowned self] entry, hash in
             let place = Int(entry.index.rawValue)
             while applied.count <= place { applied.append(nil) }
@@ -127,6 +130,7 @@ private final class ChaosCluster {
         switch random.below(20) {
         case 0..<3: member.node.tick()
         case 3: propose(member)
+        case 4 where !member.entriesWanted.isEmpty: member.provideEntries()
         case 4..<11: deliver()
         case 11..<15: drain(member)
         case 15..<18:
@@ -350,6 +354,10 @@ private final class ChaosCluster {
             for member in members {
                 if member.node.hasReady {
                     drain(member)
+                    busy = true
+                }
+                while !member.entriesWanted.isEmpty {
+                    member.provideEntries()
                     busy = true
                 }
                 if !member.outstanding.isEmpty {

@@ -72,6 +72,10 @@ final class TestMember {
     private(set) var stateHash: UInt64
     private(set) var confState: ConfState
     var readStates: [ReadState] = []
+    /// The applied entries that a leader can read when they are no longer in memory; `nil` if it
+    /// can read none, and refuses each request at once.
+    var stored: [LogIndex: Entry]?
+    var entriesWanted: [EntriesRequest] = []
     var snapshotsWanted: [MemberID] = []
     var events: [RaftEvent] = []
     /// The data of normal entries applied since the start of this process.
@@ -129,10 +133,30 @@ final class TestMember {
         for entry in ready.committed { apply(entry) }
         if !ready.committed.isEmpty { node.applied(upTo: appliedIndex) }
         readStates += ready.readStates
+        entriesWanted += ready.entriesWanted
+        while stored == nil, !entriesWanted.isEmpty { provideEntries() }
         snapshotsWanted += ready.snapshotsWanted
         events += ready.events
         if ready.needsPersistence { outstanding.append(ready) }
         return ready
+    }
+
+    /// Responds to the oldest request for entries, from `stored`.
+    func provideEntries() {
+        let request = entriesWanted.removeFirst()
+        var previous = request.after
+        while let entry = stored?[previous], entry.term > request.termMax {
+            previous = previous - 1
+        }
+        var entries: [Entry] = []
+        while entries.count < 3, let entry = stored?[previous.next + entries.count],
+            entry.index <= request.through
+        {
+            entries.append(entry)
+        }
+        let term = entries.isEmpty ? nil : stored?[previous]?.term
+        node.provideEntries(
+            term.map { StoredEntries(previousTerm: $0, entries: entries) }, for: request)
     }
 
     /// Completes the oldest write, and returns the messages that waited for it.
@@ -152,6 +176,7 @@ final class TestMember {
 
     private func apply(_ entry: Entry) {
         precondition(entry.index == appliedIndex.next, "applied out of order")
+        stored?[entry.index] = entry
         appliedIndex = entry.index
         appliedTerm = entry.term
         stateHash = (stateHash ^ entry.term.rawValue) &* 0x100_0000_01B3

@@ -341,6 +341,21 @@ struct CatchUpTests {
         #expect(first([(10, 10), (10, 10), (10, 10)]) == nil)
     }
 
+    @Test("a learner cannot catch up if it does not gain for half a minute, apart from snapshots")
+    func trend() {
+        func trend(_ lags: [Int?]) -> JoinTrend {
+            lags.reduce(into: JoinTrend()) { $0.note(lag: $1) }
+        }
+        let growing: [Int?] = (1...31).map { 20 * $0 }
+        #expect(trend(growing).isLosing && trend(growing).gainPerSecond == -20)
+        #expect(!trend(growing.dropLast()).isLosing)
+        #expect(!trend(growing + [nil] + growing.dropLast()).isLosing)
+        #expect(
+            trend(growing.reversed()).gainPerSecond == 20 && !trend(growing.reversed()).isLosing)
+        // One burst of writes is no trend.
+        #expect(!trend(growing.reversed().dropLast() + [9_000]).isLosing)
+    }
+
     @Test("the checks begin again when the learner falls behind")
     func behind() {
         #expect(first([(0, 10), (10, 20), (20, 30), (29, 40), (40, 50), (50, 60), (60, 70)]) == 6)

@@ -256,6 +256,15 @@ struct V2KeysCopyTests {
         #expect(closedLogs(member.apply([.v2(put, at: 6)])) == [6])
     }
 
+    @Test("a downgrade also closes the entries before the last snapshot")
+    func closedLogBeforeSnapshot() {
+        var member = V2Member()
+        member.apply(.version37, .put("a", "1"))
+        member.role.snapshots.force()
+        #expect(closedLogs(member.apply(.version37)).isEmpty && member.role.snapshots.last == 3)
+        #expect(closedLogs(member.apply(.clusterVersionSet("3.5.0"))).contains(2))
+    }
+
     @Test("after a downgrade to 3.5, the Raft log is closed behind the entries that etcd ignores")
     func closedLogOfOlderCluster() {
         var member = V2Member()

@@ -6,6 +6,7 @@ import EtcdMVCC
 import EtcdProto
 import EtcdReplica
 import EtcdStateMachine
+import EtcdWAL
 import Raft
 import RuntimeCore
 import TestSupport
@@ -47,6 +48,35 @@ extension SimulatedCluster {
             default: return input
             }
         }
+    }
+
+    /// Plants bugs in what the consensus role learns about entries that are not in its memory.
+    func sabotageCatchUp(_ inputs: inout [ConsensusInput]) {
+        guard plan.mutation == .readsNoEntries || plan.mutation == .sendsClosedEntries else {
+            return
+        }
+        inputs = inputs.compactMap { input in
+            switch input {
+            case .entriesRead(let read, _) where plan.mutation == .readsNoEntries:
+                .entriesRead(read, .failure(.wal(.missing)))
+            case .closeLog where plan.mutation == .sendsClosedEntries: nil
+            default: input
+            }
+        }
+    }
+
+    /// Plants a bug in the reads of the WAL that the consensus role of `member` asks for.
+    func sabotage(
+        _ outputs: inout [ConsensusOutput], of member: SimulatedMember,
+        _ process: SimulatedMember.Process
+    ) {
+        guard plan.mutation == .sendsClosedEntries else { return }
+        var source = EntrySource(process.replica, files: member.disk)
+        source.isClosed = { _ in false }
+        for case .readEntries(let read) in outputs {
+            process.mailboxes.consensus.postReserved(source.perform(read))
+        }
+        outputs.removeAll { if case .readEntries = $0 { true } else { false } }
     }
 
     private func skip(_ inputs: inout [ApplyInput], where isDoomed: (Entry) -> Bool) {

@@ -71,7 +71,8 @@ final class SimulatedCluster {
             (0..<plan.memberCount).map { ("m\($0)", SimulatedCluster.url($0)) },
             token: SimulatedCluster.token)
         clusterID = EtcdMembership.clusterID(of: initialMembers.map(\.id))
-        network = SimulatedNetwork(random: self.random.split())
+        network = SimulatedNetwork(
+            random: self.random.split(), bytesPerSecond: plan.linkBytesPerSecond)
         trace.add(time.now, nil, plan.summary)
         for number in 0..<plan.memberCount {
             let initial = initialMembers.first { $0.name == "m\(number)" }!
@@ -231,7 +232,11 @@ final class SimulatedCluster {
         var inputs = somePrefix(of: process.mailboxes.consensus)
         var outputs: [ConsensusOutput] = []
         translate(&inputs, of: member)
+        let closed = process.noteClosedEntries(inputs)
+        sabotageCatchUp(&inputs)
         process.roles.consensus.run(inputs, now: member.clock.now(), outputs: &outputs)
+        try checkSentEntries(outputs, of: member, closed: closed)
+        sabotage(&outputs, of: member, process)
         observe(outputs, of: member)
         process.router.route(outputs)
         if plan.hasOneLineage { try checkers.observe(process.replica.status, of: member) }
@@ -324,7 +329,9 @@ final class SimulatedCluster {
             trace.add(time.now, member.number, "takes snapshot \(snapshot.metadata.index)")
             occurrences[.receivedSnapshot] += 1
             member.diskSnapshot = snapshot.metadata.index
+            beginRestore(on: member)
         }
+        for case .readEntries in outputs { occurrences[.readEntries] += 1 }
     }
 
     private func observe(_ outputs: [WALOutput], of member: SimulatedMember) {
@@ -372,48 +379,6 @@ final class SimulatedCluster {
     }
 
     // MARK: network
-
-    private func send(_ message: Message, from member: SimulatedMember) {
-        var bytes: [UInt8] = []
-        message.encode(into: &bytes)
-        let delay = 1_000 * UInt64(20 + random.below(plan.latencyMicrosecondsMax))
-        if message.kind == .vote, message.context == Bytes("CampaignEarly") {
-            occurrences[.earlyElection] += 1
-        }
-        let isSnapshot = message.kind == .snapshot
-        let database = isSnapshot ? takeDatabase(of: member, for: message.to) : nil
-        // A snapshot without its database is not sent.
-        let isLost =
-            plan.lossOneIn > 0 && random.oneIn(plan.lossOneIn) || isSnapshot && database == nil
-        guard let target = receiver(message.to, of: member),
-            let arrival = network.arrival(
-                from: member, to: target, at: time.now + delay, isLost: isLost)
-        else {
-            occurrences[.lostMessage] += 1
-            // The transport notices some losses, but not all.
-            if isSnapshot {
-                agenda.plan(
-                    .snapshotOutcome(at: member.number, peer: message.to, succeeded: false),
-                    at: time.now + 5_000_000_000)
-            } else if random.oneIn(2) {
-                _ = member.process?.mailboxes.consensus.post(.peerUnreachable(message.to))
-            }
-            return
-        }
-        agenda.plan(
-            .deliver(to: target.number, from: member.number, Bytes(bytes), database: database),
-            at: arrival)
-        if isSnapshot {
-            agenda.plan(
-                .snapshotOutcome(at: member.number, peer: message.to, succeeded: true),
-                at: arrival + delay)
-        }
-    }
-
-    /// The image that the apply role has created for the follower.
-    private func takeDatabase(of member: SimulatedMember, for peer: MemberID) -> Bytes? {
-        member.process?.replica.databases.take(for: peer)?.image.map { Bytes($0) }
-    }
 
     private func deliver(
         _ bytes: Bytes, _ database: Bytes?, from sender: SimulatedMember,

@@ -4,14 +4,14 @@
 import EtcdAdmission
 import EtcdBackupPolicy
 import EtcdDataDirectory
-package import EtcdMembership
-package import EtcdReplica
+import EtcdMembership
+import EtcdReplica
 import EtcdRequests
 import EtcdStateMachine
 import EtcdWAL
 import Logging
-package import Raft
-package import RuntimeCore
+import Raft
+import RuntimeCore
 import TestSupport
 
 /// The port through which clients post to a mailbox. It counts the rejected messages.
@@ -37,54 +37,6 @@ final class SimulatedBackground: BackgroundPool {
             let taken = waiting
             waiting = []
             return taken
-        }
-    }
-}
-
-/// What the transport knows about other members.
-package final class SimulatedConnectivity: PeerConnectivity {
-    private let since: Locked<[MemberID: Instant]>
-    /// What each peer has reported, with the number of its startup.
-    private let reported = Locked<[MemberID: (start: Int, keys: PeerV2Keys)]>([:])
-    private let lineages = Locked<[MemberID: LineageID]>([:])
-    private let releases = Locked<[MemberID: SemanticVersion]>([:])
-
-    package init(since: [MemberID: Instant] = [:]) { self.since = Locked(since) }
-
-    package func set(_ id: MemberID, _ instant: Instant?) { since.withLock { $0[id] = instant } }
-    package func activeSince(_ id: MemberID) -> Instant? { since.withLock { $0[id] } }
-    package func link(to id: MemberID) -> PeerLink? { nil }
-    package func v2Keys(of id: MemberID) -> PeerV2Keys {
-        reported.withLock { $0[id]?.keys ?? .unknown }
-    }
-
-    package func release(of id: MemberID) -> SemanticVersion? { releases.withLock { $0[id] } }
-    package func set(release: String, of id: MemberID) {
-        releases.withLock { $0[id] = SemanticVersion(release) }
-    }
-
-    package func lineage(of id: MemberID) -> LineageID? { lineages.withLock { $0[id] } }
-    package func set(_ lineage: LineageID?, of id: MemberID) {
-        lineages.withLock { $0[id] = lineage }
-    }
-
-    /// Forgets the copy that an ended process has reported, as `TransportConnectivity` does when
-    /// its connections have closed.
-    func disconnect(_ id: MemberID) {
-        reported.withLock { if case .stored? = $0[id]?.keys { $0[id] = nil } }
-    }
-
-    /// Records what `peer` reports when a connection to its process begins, and in the response to
-    /// a request for its version.
-    func note(_ peer: SimulatedMember, isResponse: Bool = false) {
-        guard let start = peer.process?.incarnation else { return }
-        set(
-            peer.release.program == .etcdSwift ? peer.process?.replica.v3.lineageID : nil,
-            of: peer.id)
-        reported.withLock { reported in
-            if isResponse || reported[peer.id]?.start != start {
-                reported[peer.id] = (start, peer.reportedV2Keys)
-            }
         }
     }
 }
@@ -115,6 +67,11 @@ final class SimulatedMember {
             self.log = log
             self.apply = apply
         }
+    }
+
+    /// Until when the apply role uses the processor, in nanoseconds on the member's clock.
+    private final class ApplyWork: Sendable {
+        let end = Locked<UInt64>(0)
     }
 
     /// The replica of a process.
@@ -157,12 +114,18 @@ final class SimulatedMember {
         let hasFetchedDatabase: Bool
         /// Set only in etcd members.
         var unknownBucket: UnknownBucket?
+        /// The last entry that the consensus role has been told not to send.
+        var closedIndex = LogIndex(0)
+        /// The index of the snapshot from which the process has started.
+        let startIndex: LogIndex
+        private let applyWork = ApplyWork()
 
         init(
             incarnation: Int, replica: Replica, opened: OpenedWAL, database: V3State,
-            mailboxes: RoleMailboxes
+            mailboxes: RoleMailboxes, disk: SimulatedDisk
         ) {
             self.opened = opened
+            startIndex = opened.snapshotMetadata.index
             self.incarnation = incarnation
             self.replica = replica
             self.mailboxes = mailboxes
@@ -174,7 +137,7 @@ final class SimulatedMember {
                 replica: replica, mailboxes: mailboxes,
                 listeners: RoleRouter.Listeners(
                     send: { [sent] in _ = sent.post($0) }, background: background,
-                    syncs: background, peers: { _ in },
+                    syncs: background, walReads: background, files: disk, peers: { _ in },
                     event: { [events] in _ = events.post($0) }))
             handler = RequestHandler(
                 replica,
@@ -186,7 +149,10 @@ final class SimulatedMember {
         func startRoles(diskFaults: DiskFaults, random: RandomSource) {
             guard let opened = opened.take() else { preconditionFailure("the roles have started") }
             let consensus = replica.makeConsensusRole(
-                Replica.ConsensusStart(opened), random: random)
+                Replica.ConsensusStart(opened), random: random
+            ) { [replica, applyWork] in
+                min(replica.clock.monotonic().nanoseconds, applyWork.end.withLock { $0 })
+            }
             let log = replica.makeWALRole(wal: opened.wal, snapshotter: opened.snapshotter) {
                 [router] in if diskFaults.crashImage == nil { router.releaseReplies(upTo: $0) }
             }
@@ -196,6 +162,12 @@ final class SimulatedMember {
 
         func block(_ role: RoleName, until end: UInt64) {
             blockedUntil[role.rawValue] = max(blockedUntil[role.rawValue], end)
+        }
+
+        /// Lets the apply role use the processor for a snapshot, and do nothing else.
+        func beginRestore(until end: UInt64, onOwnClock own: Instant) {
+            block(.apply, until: end)
+            applyWork.end.withLock { $0 = own.nanoseconds }
         }
 
         func pause(until end: UInt64) {
@@ -242,6 +214,10 @@ final class SimulatedMember {
     var process: Process?
     /// The index of the newest snapshot on the disk.
     var diskSnapshot: LogIndex = 0
+    /// How long the member takes to restore a received snapshot.
+    var restoreSeconds: UInt64 = 0
+    /// The number of snapshots that leaders have sent to this machine, by their terms.
+    var snapshotsSent: [Term: Int] = [:]
     private var starts = 0
     /// The state that must survive every crash.
     private(set) var promise = Promise()
@@ -319,6 +295,7 @@ final class SimulatedMember {
         configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries
+        configuration.memoryBytes = plan.memoryBytes
         configuration.archive = plan.backups?.archiveBytes.map(ArchiveBuffer.init)
         configuration.preVote = plan.preVote
         configuration.leaderPriority = plan.leadership?.priority(of: number) ?? 0
@@ -334,7 +311,7 @@ final class SimulatedMember {
         starts += 1
         let process = Process(
             incarnation: starts, replica: replica, opened: opened, database: database,
-            mailboxes: RoleMailboxes(capacity: plan.mailboxCapacity))
+            mailboxes: RoleMailboxes(capacity: plan.mailboxCapacity), disk: disk)
         process.mayBeCorrupted = corruption.wasCorrupted
         if let hidden { try process.keepUnknownBucket(hidden) }
         let summary = WALSummary(

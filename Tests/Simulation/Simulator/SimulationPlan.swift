@@ -72,6 +72,10 @@ package enum Mutation: String, Sendable, CaseIterable {
     case reusesLastOffer
     /// A machine offers the same ID after it has lost its disk.
     case offersOneID
+    /// A follower gets a snapshot whenever its entries are no longer in the leader's memory.
+    case readsNoEntries
+    /// The entries of a closed log are dropped from memory, but still read from the WAL.
+    case sendsClosedEntries
 }
 
 /// The v3 part of a run. Most options are disabled in most runs.
@@ -151,7 +155,11 @@ package struct SimulationPlan: Sendable {
     package var keyCount: Int
     package var segmentBytes: Int
     package var snapshotCount: UInt64
-    package var catchUpEntries: UInt64
+    package var catchUpEntries: UInt64?
+    /// The memory of each member, from which it derives the bounds of its Raft log.
+    package var memoryBytes = Int.max
+    /// The bandwidth of each link for appends and snapshots; `nil` for no limit.
+    package var linkBytesPerSecond: Int?
     package var safetyMilliseconds: UInt64
     package var latencyMicrosecondsMax: Int
     package var diskMicrosecondsMax: Int
@@ -182,6 +190,7 @@ package struct SimulationPlan: Sendable {
     var backups: BackupPlan?
     var leadership: LeadershipPlan?
     var corruption: CorruptionPlan?
+    var catchUp: CatchUpPlan?
     /// False if an operator makes mistakes. The checks of the Raft log and of the clients assume a
     /// single lineage, so `OperatorChecks` replaces them in such runs.
     var hasOneLineage = true
@@ -206,7 +215,7 @@ package struct SimulationPlan: Sendable {
             keyCount: 1 + random.below(4),
             segmentBytes: [4_096, 16_384, 65_536][random.below(3)],
             snapshotCount: [10, 50, 100_000][random.below(3)] as UInt64,
-            catchUpEntries: [0, 5, 40, 5_000][random.below(4)] as UInt64,
+            catchUpEntries: [0, 5, 40, nil][random.below(4)] as UInt64?,
             safetyMilliseconds: 6_000 + UInt64(random.below(10_000)),
             latencyMicrosecondsMax: latencies[random.below(4)],
             diskMicrosecondsMax: latencies[random.below(4)],
@@ -251,6 +260,7 @@ package struct SimulationPlan: Sendable {
             plan.leadership = leadership
             leadership.shape(&plan)
         }
+        if bug == nil { CatchUpPlan.draw(&random, for: plan)?.shape(&plan) }
         return plan
     }
 
@@ -281,6 +291,12 @@ package struct SimulationPlan: Sendable {
         if random.oneIn(8) { pauseLeadersOfLeases() }
         reportsRefusals = !random.oneIn(4)
         interruptions.resetsConnections = random.oneIn(kv.prefersLeases ? 2 : 5)
+        // With a few kilobytes for the Raft log, most late followers get entries from the WAL.
+        if !kv.writesLargeValues, random.oneIn(2) {
+            memoryBytes = [64 << 10, 256 << 10][random.below(2)]
+            if random.oneIn(2) { catchUpEntries = nil }
+            if random.oneIn(2) { linkBytesPerSecond = 2_000_000 }
+        }
     }
 
     /// Lets many lease requests meet a leader that is paused, or behind with its entries.
@@ -338,6 +354,11 @@ package struct SimulationPlan: Sendable {
             releases = ReleasePlan.drawMixed(&random)
             snapshotCount = 10
             catchUpEntries = 0
+        case .sendsClosedEntries?:
+            releases = ReleasePlan.drawMixed(&random)
+            memoryBytes = 8 << 10
+            catchUpEntries = 5_000
+            interruptions = InterruptionPlan(pausesRoles: true, intervalMilliseconds: 100)
         default: provokeKV()
         }
     }
@@ -375,15 +396,17 @@ package struct SimulationPlan: Sendable {
     }
 
     private var otherTasks: String {
-        [joining?.summary, backups?.summary, leadership?.summary, corruption?.summary].compactMap {
-            $0
-        }
-        .joined()
+        [
+            joining?.summary, backups?.summary, leadership?.summary, corruption?.summary,
+            catchUp?.summary,
+        ].compactMap { $0 }.joined()
     }
 
     package var summary: String {
         "members=\(memberCount) clients=\(clientCount) keys=\(keyCount) segment=\(segmentBytes) "
-            + "snapshot=\(snapshotCount)/\(catchUpEntries) latency=\(latencyMicrosecondsMax)us "
+            + "snapshot=\(snapshotCount)/\(catchUpEntries.map { "\($0)" } ?? "size") "
+            + "memory=\(memoryBytes == .max ? 0 : memoryBytes) link=\(linkBytesPerSecond ?? 0) "
+            + "latency=\(latencyMicrosecondsMax)us "
             + "disk=\(diskMicrosecondsMax)us loss=\(lossOneIn) partitions=\(partitions) "
             + "crashes=\(crashes)/\(crashMode) skew=\(clockSkewMilliseconds)ms "
             + "jumps=\(clockJumps) full=\(diskFills) membership=\(changesMembership)"

@@ -62,6 +62,7 @@ final class EmbeddedReplica {
             replica: replica, mailboxes: mailboxes,
             listeners: RoleRouter.Listeners(
                 send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
+                walReads: ImmediatePool(), files: PosixFileSystem(),
                 peers: { _ in }, event: { [events] in _ = events.post($0) }))
         log = replica.makeWALRole(
             wal: opened.wal, snapshotter: opened.snapshotter, onWritten: router.releaseReplies)

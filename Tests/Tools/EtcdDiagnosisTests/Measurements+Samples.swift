@@ -74,6 +74,15 @@ extension Measurements {
             seconds: 2)
     }
 
+    /// Lets the leader report that member 2 lacks 6 000 entries, while clients write 3 MB/s.
+    mutating func setCatchUp(step: String, obstacle: String, received: Int?) {
+        let rates = (received.map { [("received", $0), ("written", 3_000_000)] } ?? []).map {
+            "etcd_swift_catch_up_bytes_per_second{member_id=\"2\",kind=\"\($0)\"} \($1)\n"
+        }
+        let labels = "member_id=\"2\",step=\"\(step)\",obstacle=\"\(obstacle)\""
+        setMetrics(0, "etcd_swift_catch_up_entries{\(labels)} 6000\n" + rates.joined())
+    }
+
     /// Gives a member hourly backups, and one more metric of them.
     mutating func setBackups(_ place: Int, _ sample: String = "", age: Int = 60) {
         let samples = ["interval_seconds 3600", "newest_timestamp_seconds \(now - age)", sample]

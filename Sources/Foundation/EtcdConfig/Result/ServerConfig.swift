@@ -90,6 +90,8 @@ package struct ServerConfig: Sendable, Hashable {
     package let walDirectory: String
     package let snapshotCount: UInt64
     package let snapshotCatchupEntries: UInt64
+    /// Whether the operator has chosen `snapshotCatchupEntries`. Otherwise it has no effect.
+    package let setsCatchupEntries: Bool
     package let heartbeatMilliseconds: UInt64
     package let electionMilliseconds: UInt64
     package let advancesInitialElectionTicks: Bool

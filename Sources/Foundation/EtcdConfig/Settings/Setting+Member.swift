@@ -18,7 +18,7 @@ extension Setting {
             "Number of applied entries after which a snapshot is written to disk."),
         Setting(
             "snapshot-catchup-entries", .uint(bits: 64), "5000", .member,
-            "Number of applied Raft log entries kept in memory, so that slow members can catch up.",
+            "If set, a member that lacks more entries gets a snapshot, even if that is larger.",
             aliases: [
                 "experimental-snapshot-catchup-entries", "experimental-snapshot-catch-up-entries",
             ]),

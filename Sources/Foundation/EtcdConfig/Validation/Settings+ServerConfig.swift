@@ -14,6 +14,8 @@ extension Settings {
             walDirectory: checked.member.walDirectory,
             snapshotCount: unlessZero("snapshot-count"),
             snapshotCatchupEntries: unlessZero("snapshot-catchup-entries"),
+            setsCatchupEntries: isSet("snapshot-catchup-entries")
+                && unsigned("snapshot-catchup-entries") > 0,
             heartbeatMilliseconds: unsigned("heartbeat-interval"),
             electionMilliseconds: unsigned("election-timeout"),
             advancesInitialElectionTicks: flag("initial-election-tick-advance"),

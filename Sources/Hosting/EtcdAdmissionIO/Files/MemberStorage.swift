@@ -184,7 +184,7 @@ extension ReplicaConfiguration {
             electionMilliseconds: config.electionMilliseconds, preVote: config.preVote,
             initialElectionTickAdvance: config.advancesInitialElectionTicks,
             snapshotCount: config.snapshotCount,
-            snapshotCatchUpEntries: config.snapshotCatchupEntries,
+            snapshotCatchUpEntries: config.setsCatchupEntries ? config.snapshotCatchupEntries : nil,
             maxSnapshots: Int(clamping: config.maxSnapshots),
             maxWALs: Int(clamping: config.maxWALs), maxLearners: config.maxLearners,
             maxRequestBytes: Int(clamping: config.maxRequestBytes),

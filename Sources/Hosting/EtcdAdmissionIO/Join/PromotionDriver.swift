@@ -17,6 +17,12 @@ import RuntimePosix
 
 /// Performs the requests of `PromotionProcedure`, and reports how far the learner has caught up.
 package struct PromotionDriver: Sendable {
+    /// What the earlier reports have seen.
+    private struct Progress {
+        var trend = JoinTrend()
+        var snapshotBytes: UInt64 = 0
+    }
+
     private let procedure: PromotionProcedure
     private let config: ServerConfig
     private let replica: Replica
@@ -45,10 +51,11 @@ package struct PromotionDriver: Sendable {
     package func run() async {
         var procedure = procedure
         var client: JoinClient?
+        var progress = Progress()
         defer { client?.close() }
         try? await procedure.drive { query in
             do {
-                return try await perform(query, &client)
+                return try await perform(query, &client, &progress)
             } catch {
                 client.take()?.close()
                 let failure = (error as? GRPCStatus).map(JoinFailure.init)
@@ -58,9 +65,9 @@ package struct PromotionDriver: Sendable {
         }
     }
 
-    private func perform(_ query: PromotionProcedure.Query, _ client: inout JoinClient?)
-        async throws -> PromotionProcedure.Event?
-    {
+    private func perform(
+        _ query: PromotionProcedure.Query, _ client: inout JoinClient?, _ progress: inout Progress
+    ) async throws -> PromotionProcedure.Event? {
         switch (query, client) {
         case (.connect(let attempt, let known), _):
             client.take()?.close()
@@ -72,7 +79,7 @@ package struct PromotionDriver: Sendable {
         case (.remove(let id), let client?): try await client.remove(id)
         case (.promote(let id), let client?): try await client.promote(id)
         case (.progress(let applied, let cluster, let seconds), _):
-            report(applied, cluster, after: seconds)
+            report(applied, cluster, after: seconds, &progress)
             return nil
         default: preconditionFailure("\(query) needs a connection")
         }
@@ -91,25 +98,39 @@ package struct PromotionDriver: Sendable {
 
     /// Reports the progress to systemd, and logs it: every 2 seconds on a terminal, otherwise every
     /// 10.
-    private func report(_ applied: LogIndex, _ cluster: StatusResponse, after seconds: Int) {
+    private func report(
+        _ applied: LogIndex, _ cluster: StatusResponse, after seconds: Int,
+        _ progress: inout Progress
+    ) {
         // If the leader has compacted its Raft log, it sends its database first. Until then, the
         // received bytes are the progress.
         let received = transport.snapshots.receivedBytes.total
         let (done, all) =
             applied > 0
             ? (applied.rawValue, cluster.raftIndex) : (received, UInt64(max(0, cluster.dbSize)))
+        let lag = Int(clamping: cluster.raftIndex - min(cluster.raftIndex, applied.rawValue))
+        let hasSnapshot =
+            exchange(&progress.snapshotBytes, with: received) < received || applied == 0
+            || replica.status.restoresSnapshot
+        progress.trend.note(lag: hasSnapshot ? nil : lag)
         let percent = min(99, 100 * done / max(1, all))
         if replica.members.local?.isStarted != true {
             systemd.starting(
                 status: "catching up with the cluster: \(percent) %", moreSeconds: 60)
         }
         guard seconds.isMultiple(of: isatty(STDERR_FILENO) == 1 ? 2 : 10) else { return }
-        logger.info(
-            "catching up with the cluster",
-            metadata: [
-                "progress": "\(percent)%", "applied-index": "\(applied)",
-                "cluster-index": "\(cluster.raftIndex)",
-                "received-snapshot-bytes": "\(received)",
-            ])
+        var metadata: Logger.Metadata = [
+            "progress": "\(percent)%", "applied-index": "\(applied)",
+            "cluster-index": "\(cluster.raftIndex)", "entries-behind": "\(lag)",
+            "received-snapshot-bytes": "\(received)",
+        ]
+        metadata["gained-entries-per-second"] = progress.trend.gainPerSecond.map { "\($0)" }
+        guard progress.trend.isLosing else {
+            return logger.info("catching up with the cluster", metadata: metadata)
+        }
+        let obstacle: FollowerLag.Obstacle = replica.status.isStorageFull ? .fullDisk : .slow
+        metadata["cause"] = "\(obstacle.cause)"
+        metadata["see"] = "troubleshooting.md#a-member-cannot-catch-up"
+        logger.warning("this member cannot catch up with the cluster", metadata: metadata)
     }
 }

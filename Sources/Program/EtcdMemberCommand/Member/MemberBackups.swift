@@ -11,7 +11,6 @@ import EtcdReplica
 import EtcdRequests
 import EtcdStateMachine
 import EtcdTransport
-import Glibc
 import Logging
 import NIOCore
 import NIOPosix
@@ -92,23 +91,16 @@ struct MemberBackups: Sendable {
         guard let free = files.availableBytes(at: path) else { return nil }
         let names = ((try? files.list(directory.wal)) ?? []).filter { !$0.hasSuffix(".broken") }
         let sizes = names.map { (try? files.info("\(directory.wal)/\($0)"))?.size ?? 0 }
+        let hasWAL = files.shareSpace(path, directory.wal)
+        // The segments that stay for followers count as free, because the WAL role deletes them
+        // before a backup can fill the disk.
+        let retention = replica.status.retention
+        if hasWAL { retention.sharesDisk = true }
+        let kept = hasWAL ? min(retention.keptBytes, sizes.reduce(0, +)) : 0
         return BackupSpace(
-            freeBytes: free, databaseBytes: replica.v3.backend.sizeBytes,
-            hasDatabase: Self.shareSpace(path, directory.snapshots),
-            wal: Self.shareSpace(path, directory.wal)
-                ? (sizes.reduce(0, +), replica.configuration.maxWALs) : nil)
-    }
-
-    /// Returns whether both paths are on one file system.
-    private static func shareSpace(_ path: String, _ other: String) -> Bool {
-        var (first, second) = (statvfs(), statvfs())
-        var (firstFile, secondFile) = (stat(), stat())
-        guard statvfs(path, &first) == 0, statvfs(other, &second) == 0,
-            stat(path, &firstFile) == 0, stat(other, &secondFile) == 0
-        else { return false }
-        // Subvolumes and overlays have their own device numbers, but the same size and free space.
-        return firstFile.st_dev == secondFile.st_dev
-            || first.f_blocks == second.f_blocks && first.f_bavail == second.f_bavail
+            freeBytes: free + kept, databaseBytes: replica.v3.backend.sizeBytes,
+            hasDatabase: files.shareSpace(path, directory.snapshots),
+            wal: hasWAL ? (sizes.reduce(-kept, +), replica.configuration.maxWALs) : nil)
     }
 
     /// Keeps the `BackupRecord` up to date.

@@ -247,6 +247,9 @@ struct MemberStart: AdmissionHost {
         if case .existingCluster(_, let known, _) = member.mode {
             for peer in known { transport.add(peer) }
         }
+        let directory = DataDirectory(config)
+        replica.status.retention.sharesDisk =
+            PosixFileSystem().shareSpace(directory.wal, directory.snapshots)
         return RoleWiring(
             replica: replica, mailboxes: parts.mailboxes, opened: member.log.take(),
             database: member.database.take(), clock: clock, seed: SystemEntropy.seed(),
@@ -254,6 +257,7 @@ struct MemberStart: AdmissionHost {
             listeners: RoleRouter.Listeners(
                 send: { transport.send($0, databases: replica.databases) },
                 background: parts.threads.scans, syncs: parts.threads.syncs,
+                walReads: parts.threads.walReads, files: PosixFileSystem(),
                 peers: { change in
                     switch change {
                     case .add(let peer): add(peer)

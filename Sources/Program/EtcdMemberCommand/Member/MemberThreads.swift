@@ -27,6 +27,8 @@ struct MemberThreads: Sendable {
     let coldReads = ThreadPool(name: "coldReads", threadsMax: max(16, computingThreadsMax))
     /// Runs the fsync of each database commit.
     let syncs = ThreadPool(name: "syncs", threadsMax: 1)
+    /// Reads entries for followers from the WAL.
+    let walReads = ThreadPool(name: "walReads", threadsMax: 1)
     /// Measures the free disk space, and checks the password of `--join-user`.
     let checks = ThreadPool(name: "checks", threadsMax: 1)
 
@@ -40,9 +42,8 @@ struct MemberThreads: Sendable {
         let (outcomes, outcome) = AsyncStream<Bool>.makeStream()
         Task {
             try? await background.shutdownGracefully()
-            for threads in [passwords, scans, reads, responses, coldReads, syncs, checks] {
-                await threads.shutdown()
-            }
+            let pools = [passwords, scans, reads, responses, coldReads, syncs, walReads, checks]
+            for threads in pools { await threads.shutdown() }
             outcome.yield(true)
         }
         let timer = Task {

@@ -22,3 +22,37 @@ struct CatchUp: Sendable {
         return successes >= CatchUp.checksRequired
     }
 }
+
+/// Tells a learner whether it gains on its cluster. It does not depend on the leader, which may run
+/// etcd.
+package struct JoinTrend: Sendable {
+    /// The seconds of one period. A learner cannot catch up if it does not gain in two periods.
+    private static let period = 15
+
+    /// The entries that the learner has lacked in each of the last seconds, oldest first.
+    private var lags: [Int] = []
+
+    package init() {}
+
+    /// Records a check. Call it once a second.
+    ///
+    /// - Parameter lag: the entries that the learner lacks; `nil` while it receives or restores a
+    ///   snapshot, which says nothing about its speed.
+    package mutating func note(lag: Int?) {
+        lags = lag.map { lags.suffix(2 * Self.period) + [$0] } ?? []
+    }
+
+    /// The entries per second by which the lag has shrunk in the last period; negative if it has
+    /// grown, and `nil` before the second check.
+    package var gainPerSecond: Int? {
+        let recent = lags.suffix(Self.period + 1)
+        guard recent.count > 1, let first = recent.first, let last = recent.last else { return nil }
+        return (first - last) / (recent.count - 1)
+    }
+
+    package var isLosing: Bool {
+        guard lags.count > 2 * Self.period else { return false }
+        let (first, middle, last) = (lags[0], lags[Self.period], lags[2 * Self.period])
+        return 0 < first && first <= middle && middle <= last
+    }
+}

@@ -12,22 +12,42 @@ package final class SnapshotDatabases: Sendable {
         let since: Instant
     }
 
+    /// The progress of the transfers to one follower.
+    struct Transfer {
+        /// The bytes of all transfers since startup.
+        var sentBytes = 0
+        /// Whether the newest transfer has sent its last byte. The follower then checks the file.
+        var isComplete = false
+    }
+
     /// A pinned database is released after this time if the transport has not taken it, which
     /// happens when consensus never sends the snapshot message.
     private static let unclaimedMilliseconds: UInt64 = 30_000
 
     private let pinned = Locked<[MemberID: Pinned]>([:])
+    private let transfers = Locked<[MemberID: Transfer]>([:])
 
     package init() {}
 
     func put(_ database: BackendSnapshot, for peer: MemberID, now: Instant) {
         pinned.withLock { $0[peer] = Pinned(database: database, since: now) }
+        transfers.withLock { $0[peer]?.isComplete = false }
     }
 
     /// Removes and returns the database that belongs to the snapshot message for `peer`.
     package func take(for peer: MemberID) -> BackendSnapshot? {
         pinned.withLock { $0.removeValue(forKey: peer)?.database }
     }
+
+    /// Records that the transport has sent `count` more bytes of a database to `peer`.
+    package func noteSent(_ count: Int, to peer: MemberID, isComplete: Bool) {
+        transfers.withLock {
+            let before = $0[peer]?.sentBytes ?? 0
+            $0[peer] = Transfer(sentBytes: before + count, isComplete: isComplete)
+        }
+    }
+
+    func transfer(to peer: MemberID) -> Transfer { transfers.withLock { $0[peer] } ?? Transfer() }
 
     func dropUnclaimed(now: Instant) {
         pinned.withLock { pinned in

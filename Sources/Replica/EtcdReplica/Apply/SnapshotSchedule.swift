@@ -48,7 +48,8 @@ struct SnapshotSchedule {
             return containsV2Keys || bare > last ? bare : nil
         }
         let entry = max(v2State.lastKeysEntry, v2State.rejectsBareRequests ? bare : 0)
-        return entry > last ? entry : nil
+        // A lower version forces a snapshot. Entries before the last one may still be in memory.
+        return entry > (isForced ? 0 : last) ? entry : nil
     }
 
     /// Returns whether a snapshot should be saved at the applied index `index`.

@@ -12,6 +12,8 @@ extension ConsensusRole {
         package var link: @Sendable (MemberID) -> PeerLink? = { _ in nil }
         /// The processor time that the apply role has used, in nanoseconds.
         package var applyNanoseconds: @Sendable () -> UInt64 = { 0 }
+        /// How far the transport has got with the snapshots for a peer.
+        var snapshotTransfer: @Sendable (MemberID) -> SnapshotDatabases.Transfer = { _ in .init() }
 
         package init() {}
     }
@@ -28,8 +30,8 @@ extension ConsensusRole {
         package var preVote: Bool
         /// The first context of ReadIndex requests; see `RequestIDs`.
         package var firstReadContext: UInt64
-        /// The number of applied entries that stay in memory for slow followers.
-        package var catchUpEntries: UInt64
+        /// A follower that lacks more applied entries gets a snapshot; `nil` if the sizes decide.
+        package var catchUpEntries: UInt64?
         /// The time after which a ReadIndex request without a response is retried (etcd's value).
         package var readRetryMilliseconds: UInt64 = 500
         /// The value of `--leader-priority`. A member with a higher value is preferred as leader.
@@ -37,18 +39,17 @@ extension ConsensusRole {
         /// The value of `--proactive-leader-changes`. If false, the leader changes only in the
         /// cases in which it would change with etcd.
         package var changesLeaderProactively: Bool
-        /// `Limits.backlogBytesMax` and `Limits.catchUpBytesMax`, or less with little memory.
+        /// `Limits.backlogBytesMax` and `Limits.logCacheBytes`, or less with little memory.
         let backlogBytesMax: Int
-        let catchUpBytesMax: Int
-        /// The most bytes of applied entries that stay in memory, whichever follower needs them.
-        let appliedBytesMax: Int
+        let logCacheBytes: Int
 
         var electionMilliseconds: UInt64 { tickMilliseconds * UInt64(electionTicks) }
 
         package init(
             localID: MemberID, tickMilliseconds: UInt64, electionTicks: Int,
             advancesFirstElection: Bool, preVote: Bool, firstReadContext: UInt64,
-            catchUpEntries: UInt64, leaderPriority: Int8 = 0, changesLeaderProactively: Bool = true,
+            catchUpEntries: UInt64?, leaderPriority: Int8 = 0,
+            changesLeaderProactively: Bool = true,
             memoryBytes: Int = .max
         ) {
             self.localID = localID
@@ -61,8 +62,7 @@ extension ConsensusRole {
             self.leaderPriority = leaderPriority
             self.changesLeaderProactively = changesLeaderProactively
             backlogBytesMax = min(Limits.backlogBytesMax, memoryBytes / 8)
-            catchUpBytesMax = min(Limits.catchUpBytesMax, memoryBytes / 16)
-            appliedBytesMax = memoryBytes / 4
+            logCacheBytes = min(Limits.logCacheBytes, memoryBytes / 16)
         }
     }
 }

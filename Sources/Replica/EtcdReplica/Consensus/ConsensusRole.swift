@@ -33,7 +33,7 @@ package struct ConsensusRole: Role, ~Copyable {
     private var batch: (data: [Bytes], ids: [UInt64]) = ([], [])
     private var forwarded = ForwardedProposals()
     private var reads: ReadIndexRounds
-    private var transfers = SnapshotRecipients()
+    private var lagging: LaggingFollowers
     /// Whether this member is the only voter, which needs no votes of others to lead.
     private var isSingleVoter: Bool
     private var learners: Set<MemberID>
@@ -69,6 +69,8 @@ package struct ConsensusRole: Role, ~Copyable {
             tickMilliseconds: settings.tickMilliseconds, electionTicks: settings.electionTicks)
         lateness = LatenessLog(settings: settings, metrics: metrics, logger: named)
         choice = LeaderChoice(settings: settings, sensors: sensors, status: status, now: now)
+        lagging = LaggingFollowers(
+            settings: settings, sensors: sensors, status: status, logger: logger)
         changes = MembershipProposals(electionMilliseconds: settings.electionMilliseconds)
         reads = ReadIndexRounds(
             retryMilliseconds: settings.readRetryMilliseconds,
@@ -159,12 +161,16 @@ package struct ConsensusRole: Role, ~Copyable {
             node.applied(upTo: index)
             status.revocations.remove(upTo: index)
         case .closeLog(let index):
-            // Compact even during a snapshot transfer: the receiver must not get these entries.
+            lagging.close(upTo: index)
             if index >= node.firstIndex { node.compactLog(upTo: index) }
         case .confChangeApplied(let change, let index):
             confChangeApplied(change, index, &outputs)
+        case .entriesRead(let read, let result):
+            lagging.finish(read, result, of: &node, &outputs)
         case .snapshotReady(let snapshot, let peer):
-            if node.provideSnapshot(snapshot, to: peer) { transfers.begin(to: peer) }
+            if node.provideSnapshot(snapshot, to: peer) {
+                lagging.snapshotBegan(to: peer, at: snapshot.metadata.index)
+            }
         case .peerUnreachable(let id):
             node.reportUnreachable(id)
         case .peerRefused(let id):
@@ -172,7 +178,7 @@ package struct ConsensusRole: Role, ~Copyable {
             forwarded.leaderRefused(term: node.term)
             node.reportRefused(id)
         case .snapshotSent(let id, let succeeded):
-            transfers.end(to: id, succeeded: succeeded, now: now)
+            lagging.snapshotEnded(to: id, succeeded: succeeded)
             node.reportSnapshot(id, succeeded: succeeded)
         case .transferLeadership(let target):
             node.transferLeadership(to: target)
@@ -222,7 +228,6 @@ package struct ConsensusRole: Role, ~Copyable {
         learners = Set(state.learners)
         isSingleVoter = state.hasOnlyVoter(settings.localID)
         lastSharedCommit = node.commit
-        transfers.keep(only: state.allMembers)
         status.trackAcknowledgements(of: state.allMembers)
     }
 
@@ -266,7 +271,8 @@ package struct ConsensusRole: Role, ~Copyable {
             logger.warning(
                 "timed out waiting for read index response (local node might have slow network)")
         }
-        compactLog(now)
+        compactLog()
+        lagging.tick(now, raft: node.status, health: choice.health)
     }
 
     /// Starts the leadership transfer that `choice` has decided on, if any.
@@ -279,20 +285,14 @@ package struct ConsensusRole: Role, ~Copyable {
         node.transferLeadership(to: transfer.to)
     }
 
-    /// Drops applied entries from memory, except for the newest ones, which slow followers may
-    /// still need.
-    ///
-    /// This need not wait for a snapshot on disk: a restart reads the WAL, and followers that are
-    /// further behind receive a new snapshot. But while a follower receives a snapshot, the entries
-    /// after that snapshot stay until the follower has them, as long as they fit into the memory.
-    private mutating func compactLog(_ now: Instant) {
-        node.compactLog(toBytes: settings.appliedBytesMax)
-        let lagMax = settings.catchUpEntries / 2
-        if transfers.needLog(node.status, lagMax: lagMax, now: now) { return }
-        let isAlone = isSingleVoter && learners.isEmpty
-        node.compactLog(
-            keeping: settings.catchUpEntries,
-            bytesMax: isAlone ? Limits.loneCatchUpBytesMax : settings.catchUpBytesMax)
+    /// Drops all but the newest applied entries from memory. The WAL has them, both for a restart
+    /// and for followers.
+    private mutating func compactLog() {
+        node.compactLog(toBytes: settings.logCacheBytes)
+        // A follower gets whatever is in memory, and this setting promises it a snapshot instead.
+        if let kept = settings.catchUpEntries, node.appliedIndex.rawValue > kept {
+            node.compactLog(upTo: LogIndex(node.appliedIndex.rawValue - kept))
+        }
     }
 
     private mutating func proposeBatch(_ outputs: inout [ConsensusOutput]) {
@@ -435,11 +435,9 @@ package struct ConsensusRole: Role, ~Copyable {
         _ ready: Ready, _ now: Instant, _ outputs: inout [ConsensusOutput]
     ) {
         for event in ready.events { note(event) }
-        if let soft = ready.softState {
+        if ready.softState != nil {
             reads.leaderChanged()
-            // The new leader serves the followers from its own Raft log, so this member may compact
-            // its Raft log again.
-            if soft.raftState != .leader { transfers = SnapshotRecipients() }
+            lagging.leaderChanged()
         }
         if let snapshot = ready.snapshot { adopt(snapshot.metadata.confState) }
         if !ready.messages.isEmpty {
@@ -460,6 +458,7 @@ package struct ConsensusRole: Role, ~Copyable {
                 outputs.append(.readConfirmed(index: read.index, ids: ids))
             }
         }
+        for request in ready.entriesWanted { lagging.begin(request, of: &node, now, &outputs) }
         for peer in ready.snapshotsWanted { outputs.append(.snapshotWanted(peer)) }
         if let last = ready.committed.last {
             if last.kind != .normal { confChangeAwaited = last.index }

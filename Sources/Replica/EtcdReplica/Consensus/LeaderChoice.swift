@@ -124,6 +124,11 @@ struct LeaderChoice {
         followers[place].receive(message, at: now)
     }
 
+    /// Returns the health that a follower has just reported. It is empty if there is no report.
+    func health(of id: MemberID) -> MemberHealth {
+        followers.first { $0.id == id }?.stated?.health ?? []
+    }
+
     /// Returns the messages, with this member's priority and health added to heartbeats and
     /// heartbeat responses.
     func addingCandidacy(to messages: [Message]) -> [Message] {
@@ -244,7 +249,8 @@ struct LeaderChoice {
         let links = otherLinks(raft)
         candidacy = LeaderCandidacy(
             priority: isNew ? min(settings.leaderPriority, 0) : settings.leaderPriority,
-            health: status.health(at: now, stallMilliseconds: election),
+            health: status.health(at: now, stallMilliseconds: election)
+                .union(stalls.isRestoring ? .restoring : []),
             callers: UInt8(clamping: links.count(where: \.inbound)),
             backOffSeconds: UInt16(backOffEnd.nanoseconds(since: now) / 1_000_000_000))
         let slow = disk.slowMilliseconds(at: now)

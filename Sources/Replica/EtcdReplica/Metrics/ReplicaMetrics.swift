@@ -87,6 +87,7 @@ package final class ReplicaMetrics: Sendable {
             "1 if the server is applying the incoming snapshot. 0 if none.",
             Double(snapshotsBeingApplied.load(ordering: .sequentiallyConsistent)))
         writePromotions(into: &text)
+        write(status.followerLags, into: &text)
         text.family(
             "etcd_server_id",
             "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
@@ -130,6 +131,30 @@ package final class ReplicaMetrics: Sendable {
             "The latency distributions of fsync called by snap.",
             [("", snapshotSync)])
         applies.write(into: &text)
+    }
+
+    private func write(_ lags: [FollowerLag], into text: inout MetricsText) {
+        if lags.isEmpty { return }
+        text.family(
+            "etcd_swift_catch_up_entries",
+            "The committed entries that a follower lacks while it catches up with this leader.",
+            type: "gauge",
+            lags.map {
+                let labels =
+                    "member_id=\"\($0.member)\",step=\"\($0.step.rawValue)\","
+                    + "obstacle=\"\($0.obstacle?.rawValue ?? "none")\""
+                return (labels, Double($0.entries))
+            })
+        text.family(
+            "etcd_swift_catch_up_bytes_per_second",
+            "How fast such a follower has received data, and how fast clients have written.",
+            type: "gauge",
+            lags.flatMap { lag in
+                [("received", lag.rates?.received), ("written", lag.rates?.written)].compactMap {
+                    kind, rate in
+                    rate.map { ("member_id=\"\(lag.member)\",kind=\"\(kind)\"", Double($0)) }
+                }
+            })
     }
 
     private func writePromotions(into text: inout MetricsText) {

@@ -19,20 +19,27 @@ package final class RoleRouter: Sendable {
         let send: @Sendable ([Message]) -> Void
         let background: any BackgroundPool
         let syncs: any BackgroundPool
+        let walReads: any BackgroundPool
+        let files: any FileSystem & Sendable
         let peers: @Sendable (PeerChange) -> Void
         let event: @Sendable (ReplicaEvent) -> Void
 
         /// Creates the listeners.
         ///
-        /// - Parameter syncs: runs the fsyncs of database commits, and no long-running work.
+        /// - Parameters:
+        ///   - syncs: runs the fsyncs of database commits, and no long-running work.
+        ///   - walReads: reads entries for followers from the WAL, which is in `files`.
         package init(
             send: @escaping @Sendable ([Message]) -> Void, background: any BackgroundPool,
-            syncs: any BackgroundPool, peers: @escaping @Sendable (PeerChange) -> Void,
+            syncs: any BackgroundPool, walReads: any BackgroundPool,
+            files: any FileSystem & Sendable, peers: @escaping @Sendable (PeerChange) -> Void,
             event: @escaping @Sendable (ReplicaEvent) -> Void
         ) {
             self.send = send
             self.background = background
             self.syncs = syncs
+            self.walReads = walReads
+            self.files = files
             self.peers = peers
             self.event = event
         }
@@ -48,6 +55,7 @@ package final class RoleRouter: Sendable {
     private let listeners: Listeners
     private let status: ReplicaStatus
     private let registry: ProposalRegistry
+    private let entries: EntrySource
     /// The commit index that the WAL contains, and the replies for later entries, which must wait
     /// (Ordering.md, *commit index before replies*). Replies are delivered under this lock, which
     /// keeps them in order.
@@ -56,6 +64,7 @@ package final class RoleRouter: Sendable {
     package init(replica: Replica, mailboxes: RoleMailboxes, listeners: Listeners) {
         status = replica.status
         registry = replica.registry
+        entries = EntrySource(replica, files: listeners.files)
         consensus = mailboxes.consensus
         log = mailboxes.log
         apply = mailboxes.apply
@@ -70,6 +79,11 @@ package final class RoleRouter: Sendable {
             case .apply(let entries): apply.postReserved(.entries(entries))
             case .restore(let snapshot): apply.postReserved(.restore(snapshot))
             case .confState(let state): apply.postReserved(.confState(state))
+            case .readEntries(let read):
+                listeners.walReads.submit { [consensus, entries] in
+                    consensus.postReserved(entries.perform(read))
+                }
+            case .leaveSegment(let sequence): log.postReserved(.leaveSegment(sequence))
             case .snapshotWanted(let peer): apply.postReserved(.snapshotWanted(peer))
             case .readConfirmed(let index, let ids) where index <= status.applied:
                 releaseReads(ids)

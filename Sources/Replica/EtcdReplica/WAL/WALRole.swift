@@ -13,15 +13,14 @@ package struct WALRole: Role {
     package struct Settings: Sendable {
         package var maxSnapshots: Int
         package var maxWALs: Int
+        /// Returns the size of the database.
+        let databaseBytes: @Sendable () -> Int
         /// An fsync that takes longer is logged as a warning (etcd's value).
         package var slowSyncMilliseconds: UInt64 = 1_000
         /// The interval between write attempts while the disk is full.
         package var retryMilliseconds: UInt64 = 500
-
-        package init(maxSnapshots: Int, maxWALs: Int) {
-            self.maxSnapshots = maxSnapshots
-            self.maxWALs = maxWALs
-        }
+        /// The interval between checks of the free space while segments stay for followers.
+        var spaceCheckMilliseconds: UInt64 = 1_000
     }
 
     private let settings: Settings
@@ -75,7 +74,7 @@ package struct WALRole: Role {
         guard !isStopped else { return }
         defer { status.publish(durableWAL: DurableWAL(wal, snapshotter)) }
         // Delete old files before writing, because they may occupy the space that the writes need.
-        if now.monotonic >= nextPurge { purge(now.monotonic, limit: nextRetry == nil ? 1 : .max) }
+        if now.monotonic >= nextPurge { purge(now.monotonic, isFull: nextRetry != nil) }
         waiting.append(contentsOf: inputs)
         if waiting.isEmpty {
             prepare(now.monotonic)
@@ -281,22 +280,25 @@ package struct WALRole: Role {
     /// room now.
     private mutating func makeRoom(_ now: Instant) throws(WALError) -> Bool {
         // Only the first attempt deletes old files, because it leaves none for later attempts.
-        let hasPurged = nextRetry == nil ? purge(now, limit: .max) : false
+        let hasPurged = nextRetry == nil ? purge(now, isFull: true) : false
         // Give their space to a new segment. If the current one grew into it instead, no segment
         // would ever become old again.
         if hasPurged { prepare(now) }
         return try wal.cutToPrepared() || hasPurged
     }
 
-    /// Deletes up to `limit` old segments, and old snapshot files. Returns true if there were any.
+    /// Deletes old snapshot files, and one old segment, or all of them if the disk is full. Returns
+    /// true if there were any.
     @discardableResult
-    private mutating func purge(_ now: Instant, limit: Int) -> Bool {
+    private mutating func purge(_ now: Instant, isFull: Bool) -> Bool {
         nextPurge = now.advanced(byMilliseconds: Limits.purgeMilliseconds)
         // Otherwise the scrub could mistake a deleted file for a lost one.
         status.publish(durableWAL: DurableWAL(wal, snapshotter))
         var hasPurged = false
         do throws(WALError) {
-            for name in try wal.purge(keeping: settings.maxWALs, limit: limit) {
+            let kept = try entriesKept(now, isFull: isFull)
+            let limit = isFull ? Int.max : 1
+            for name in try wal.purge(keeping: settings.maxWALs, entriesFrom: kept, limit: limit) {
                 hasPurged = true
                 // Continue in the next run, after the writes that have arrived in the meantime.
                 nextPurge = now
@@ -315,6 +317,30 @@ package struct WALRole: Role {
             logger.warning("cannot purge old files", metadata: ["error": "\(error)"])
         }
         return hasPurged
+    }
+
+    /// Returns the oldest entry that stays in the WAL for followers, beyond `--max-wals`. Returns
+    /// `nil` if no follower needs one, or if the member needs the disk space itself.
+    private mutating func entriesKept(_ now: Instant, isFull: Bool) throws(WALError) -> LogIndex? {
+        let retention = status.retention
+        let needed = retention.neededIndex
+        var bytes = 0
+        if let needed { bytes = try wal.bytes(beyond: settings.maxWALs, from: needed) }
+        retention.keptBytes = bytes
+        guard bytes > 0 else { return needed }
+        nextPurge = now.advanced(byMilliseconds: settings.spaceCheckMilliseconds)
+        // Two segments last until the next check. A defragmentation, a backup and a received
+        // snapshot each write a copy of the database.
+        let reserve = 2 * wal.segmentBytes + (retention.sharesDisk ? settings.databaseBytes() : 0)
+        let free = wal.availableBytes ?? .max
+        if free >= reserve, !isFull, !(retention.sharesDisk && status.isDatabaseFull) {
+            return needed
+        }
+        retention.shortages.add()
+        logger.warning(
+            "disk space is low; deleting WAL segments that a follower needs",
+            metadata: ["free": "\(SizeText.text(free))", "needed": "\(SizeText.text(reserve))"])
+        return nil
     }
 
     private var snapshotWaits: Bool {

@@ -269,7 +269,9 @@ extension Diagnosis {
     }
 
     static let unstarted: Rule = { measured in
-        measured.members.filter { !$0.hasStarted && $0.wait == nil }.map { member in
+        measured.members.filter {
+            !$0.hasStarted && $0.wait == nil && measured.lag(of: $0) == nil
+        }.map { member in
             Finding(
                 member.isLearner ? .warning : .problem, "member-not-started",
                 "a member was added, but has never started"
@@ -287,27 +289,12 @@ extension Diagnosis {
     static let learners: Rule = { measured in
         measured.responding.filter {
             $0.isLearner && $0.metrics?.uptime(now: measured.now) ?? 0 >= 600
+                && measured.lag(of: $0) == nil
         }.map { member in
             Finding(
                 .note, "learner", "\(member.title) is a learner, and does not vote",
                 evidence: "it has been a learner for at least ten minutes",
                 next: .client("member promote \(String(member.id, radix: 16))"))
-        }
-    }
-
-    /// Reports members that are so far behind in the Raft log that they may need a snapshot of the
-    /// whole database.
-    static let lag: Rule = { measured in
-        let newest = measured.responding.compactMap(\.status?.raftIndex).max() ?? 0
-        return measured.responding.compactMap { member in
-            // The status may be seconds older than that of other members, but the metrics are not.
-            let later = member.metrics?.earlier["etcd_server_proposals_applied_total"] ?? 0
-            let applied = max(member.status?.raftAppliedIndex ?? 0, UInt64(max(0, later)))
-            guard newest > applied, newest - applied >= 5_000 else { return nil }
-            return Finding(
-                .warning, "lag", "\(member.title) lags behind the other members",
-                evidence: "it has applied entry \(applied) of \(newest)",
-                next: .host("top -b -n 1 | head -n 15", member: member.title))
         }
     }
 

@@ -8,7 +8,10 @@ extension Diagnosis {
     /// should resolve the first finding first.
     static let waits: Rule = { measured in
         let consequence = quorum(measured).consequence
-        let members = measured.members.compactMap { member in
+        // The rule `catchingUp` reports a member that only waits for entries, with better evidence.
+        let members = measured.members.filter {
+            $0.wait?.situation != nil || measured.lag(of: $0) == nil
+        }.compactMap { member in
             // A member in the state `starting` may already vote, so it does not endanger the
             // quorum.
             let isMissed = !member.isLearner && member.wait?.activity != .starting

@@ -10,7 +10,7 @@ enum Diagnosis {
         copies, otherClusters, splitMembership, foreignPeers, waits, unreachable, membersDown,
         leaderMissing, missingFiles, diskSpace, unhealthy, failedReads, failedCommits,
         localAdvertisements,
-        forcedCluster, leaderChanges, evenVoters,
+        catchingUp, forcedCluster, leaderChanges, evenVoters,
         unstarted, learners, lag, alarms, contents, fileErrors, fullDatabase, history, freePages,
         slowDisk, clocks, peerPort, certificates, versions, downgrade, polling, watches, leases,
         failedProposals, slowRequests, brokenLinks, failingHandshakes, slowLinks, stalled,

@@ -66,6 +66,7 @@ final class RunningMember {
             replica: replica, mailboxes: mailboxes,
             listeners: RoleRouter.Listeners(
                 send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
+                walReads: ImmediatePool(), files: disk,
                 peers: { _ in }, event: { _ in }))
         log = replica.makeWALRole(
             wal: opened.wal, snapshotter: opened.snapshotter, onWritten: router.releaseReplies)

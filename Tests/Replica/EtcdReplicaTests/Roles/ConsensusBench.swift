@@ -20,6 +20,8 @@ final class ConsensusBench {
 
     let status = ReplicaStatus()
     let surroundings = Surroundings()
+    let databases = SnapshotDatabases()
+    let log = RecordedLog()
     /// Whether the apply role uses the processor.
     var isWorking = false
     /// If false, committed entries are not applied.
@@ -31,17 +33,18 @@ final class ConsensusBench {
     private var role: ConsensusRole
     private(set) var now = ManualClock.start
 
-    /// A follower with a Raft log that starts after a snapshot at index 1. Each tick compacts
-    /// applied entries.
+    /// A follower with a Raft log that starts after a snapshot at index 1. Each tick drops
+    /// the applied entries from memory.
     init(
         voters: [MemberID] = [1, 2, 3], learners: [MemberID] = [], priority: Int8 = 0,
-        isProactive: Bool = true
+        isProactive: Bool = true, catchUpEntries: UInt64? = 0, memoryBytes: Int = .max
     ) {
         var sensors = ConsensusRole.Sensors()
         sensors.link = { [surroundings] id in surroundings.links.withLock { $0[id] } }
         sensors.applyNanoseconds = { [surroundings] in
             surroundings.applyNanoseconds.load(ordering: .sequentiallyConsistent)
         }
+        sensors.snapshotTransfer = { [databases] in databases.transfer(to: $0) }
         let confState = ConfState(voters: voters, learners: learners)
         let node = RawNode(
             configuration: RaftConfiguration(id: 1, preVote: false),
@@ -52,10 +55,11 @@ final class ConsensusBench {
         role = ConsensusRole(
             settings: ConsensusRole.Settings(
                 localID: 1, tickMilliseconds: 100, electionTicks: 10, advancesFirstElection: false,
-                preVote: false, firstReadContext: 0, catchUpEntries: 0, leaderPriority: priority,
-                changesLeaderProactively: isProactive), sensors: sensors,
+                preVote: false, firstReadContext: 0, catchUpEntries: catchUpEntries,
+                leaderPriority: priority, changesLeaderProactively: isProactive,
+                memoryBytes: memoryBytes), sensors: sensors,
             node: node, confState: confState, status: status, metrics: ReplicaMetrics(),
-            logger: .silent, now: now.monotonic)
+            logger: log.logger, now: now.monotonic)
     }
 
     /// Sets which of member 1 and a peer has dialled the other.
@@ -159,12 +163,6 @@ final class ConsensusBench {
         Proposal(id: 1, payload: payload, expires: never)
     }
 
-    /// Rejects an append in the name of a follower, and sends it a snapshot.
-    func sendSnapshot(to peer: MemberID) -> [ConsensusOutput] {
-        let requested = receive(Message(.appendResponse, from: peer, index: 1, reject: true))
-        return requested + settle([.snapshotReady(snapshot, peer: peer)])
-    }
-
     /// A snapshot of the state machine.
     var snapshot: Snapshot {
         Snapshot(metadata: SnapshotMetadata(index: lastIndex, term: status.term))
@@ -204,6 +202,10 @@ extension [ConsensusOutput] {
 
     var confStates: [ConfState] {
         compactMap { if case .confState(let state) = $0 { state } else { nil } }
+    }
+
+    var reads: [EntryRead] {
+        compactMap { if case .readEntries(let read) = $0 { read } else { nil } }
     }
 
     var snapshotsWanted: [MemberID] {

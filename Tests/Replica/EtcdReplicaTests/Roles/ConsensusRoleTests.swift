@@ -1,4 +1,4 @@
-//  What the consensus role retains, delays and forwards.
+//  What the consensus role writes, delays and forwards.
 
 import EtcdProto
 import EtcdReplica
@@ -9,70 +9,6 @@ import Testing
 
 @Suite("Consensus role", .oneAtATime)
 struct ConsensusRoleTests {
-    // MARK: the Raft log in memory
-
-    @Test("only snapshots in flight delay a compaction", arguments: [3, 9] as [MemberID])
-    func snapshotNotSent(peer: MemberID) {
-        let bench = ConsensusBench()
-        bench.lead()
-        let outputs = bench.settle([.snapshotReady(bench.snapshot, peer: peer)])
-        #expect(outputs.sent.isEmpty)
-        bench.write()
-        bench.tick()
-        #expect(bench.receive(Message(.heartbeatResponse, from: 3)).snapshotsWanted == [3])
-    }
-
-    @Test("entries after a snapshot in flight are retained until its receiver is removed")
-    func receiverRemoved() {
-        let bench = ConsensusBench(voters: [1, 2], learners: [3, 4])
-        bench.lead()
-        let outputs = bench.sendSnapshot(to: 3)
-        #expect(outputs.snapshotsWanted == [3])
-        #expect(outputs.sent.map(\.kind) == [.snapshot])
-        bench.write()
-        bench.tick()
-        let kept = bench.receive(Message(.heartbeatResponse, from: 4))
-        #expect(kept.snapshotsWanted.isEmpty)
-        #expect(kept.sent.map(\.kind) == [.append])
-        bench.write(.confChange(ConfChange(id: 0, kind: .removeNode, node: 3)))
-        bench.tick()
-        #expect(bench.receive(Message(.heartbeatResponse, from: 4)).snapshotsWanted == [4])
-    }
-
-    @Test("entries after a sent snapshot are retained until the follower has received them")
-    func snapshotRestored() {
-        let bench = ConsensusBench(voters: [1, 2], learners: [3, 4])
-        bench.lead()
-        let snapshot = bench.lastIndex
-        #expect(bench.sendSnapshot(to: 3).sent.map(\.kind) == [.snapshot])
-        bench.settle([.snapshotSent(3, succeeded: true)])
-        bench.write()
-        bench.tick()
-        let restored = bench.receive(Message(.appendResponse, from: 3, index: snapshot))
-        #expect(restored.snapshotsWanted.isEmpty && restored.sent.map(\.kind) == [.append])
-        bench.receive(Message(.appendResponse, from: 3, index: bench.lastIndex))
-        bench.tick()
-        #expect(bench.receive(Message(.heartbeatResponse, from: 4)).snapshotsWanted == [4])
-    }
-
-    @Test("a follower does not retain entries for snapshots that it sent as a leader")
-    func steppedDown() {
-        let bench = ConsensusBench()
-        bench.lead()
-        #expect(bench.sendSnapshot(to: 3).sent.map(\.kind) == [.snapshot])
-        let last = bench.lastIndex
-        bench.receive(
-            Message(
-                .append, from: 2, term: 3, logTerm: 2, index: last,
-                entries: [Entry(term: 3, index: last.next)], commit: last.next))
-        bench.tick()
-        // The member leads again, and member 3 has no entries.
-        bench.lead()
-        let outputs = bench.receive(
-            Message(.appendResponse, from: 3, index: last.next, reject: true, rejectHint: 1))
-        #expect(outputs.snapshotsWanted == [3])
-    }
-
     // MARK: the commit index in the WAL
 
     @Test("the write of a single voter contains its commit index")

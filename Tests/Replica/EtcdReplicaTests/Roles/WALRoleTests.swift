@@ -21,6 +21,7 @@ private final class WALBench {
     /// The time since the role's start.
     var milliseconds: UInt64 = 0
     let disk = SimulatedDisk()
+    let replica = ReplicaFixture().replica
     private(set) var role: WALRole
 
     /// - Parameter isKilledBeforeSync: whether the process ends when all inputs are written.
@@ -28,7 +29,7 @@ private final class WALBench {
         let opened = try Bootstrap.create(
             WALBench.directory, in: disk, localID: 1, clusterID: 7, initialMembers: [],
             segmentBytes: WALBench.segmentBytes)
-        role = ReplicaFixture().replica.makeWALRole(
+        role = replica.makeWALRole(
             wal: opened.wal, snapshotter: opened.snapshotter
         ) { [disk] _ in if isKilledBeforeSync { disk.endProcess() } }
     }
@@ -190,6 +191,52 @@ struct WALRoleTests {
     func purgesForRoom() throws {
         let bench = try WALBench()
         fillSegments(bench, count: 8)
+        bench.fill(leaving: 0)
+        #expect(bench.run([append(9, bytes: 9_000, commit: 8)]) == ["persisted 9"])
+        #expect(try bench.segments().first == 4)
+    }
+
+    @Test("the segments that a follower needs stay, until it no longer needs them")
+    func keepsForFollower() throws {
+        let bench = try WALBench()
+        let retention = bench.replica.status.retention
+        fillSegments(bench, count: 8)
+        // Entry 3 is in segment 2.
+        for (needed, oldest, kept) in [(3, 2, 2), (4, 3, 1), (nil, 4, 0)]
+            as [(LogIndex?, UInt64, Int)]
+        {
+            retention.neededIndex = needed
+            bench.milliseconds += needed == 3 ? Limits.purgeMilliseconds : 1_000
+            for _ in 0..<4 { _ = bench.run([]) }
+            #expect(try bench.segments() == Array(oldest...8))
+            #expect(retention.keptBytes == kept * 4_096)
+        }
+        #expect(retention.shortages.total == 0)
+    }
+
+    @Test("a follower's segments leave room for the WAL and a database", arguments: [true, false])
+    func keepsRoom(sharesDisk: Bool) throws {
+        let bench = try WALBench()
+        let retention = bench.replica.status.retention
+        fillSegments(bench, count: 8)
+        retention.neededIndex = 1
+        retention.sharesDisk = sharesDisk
+        let reserve = 2 * 4_096 + (sharesDisk ? bench.replica.v3.backend.sizeBytes : 0)
+        _ = bench.run([])
+        bench.milliseconds += Limits.purgeMilliseconds
+        for (free, oldest) in [(reserve, 0), (reserve - 1, 1)] as [(Int, UInt64)] {
+            bench.fill(leaving: free)
+            bench.milliseconds += 1_000
+            _ = bench.run([])
+            #expect(try bench.segments().first == oldest && retention.shortages.total == oldest)
+        }
+    }
+
+    @Test("a follower's segments are purged before a write is delayed by a full disk")
+    func purgesFollowersForRoom() throws {
+        let bench = try WALBench()
+        fillSegments(bench, count: 8)
+        bench.replica.status.retention.neededIndex = 1
         bench.fill(leaving: 0)
         #expect(bench.run([append(9, bytes: 9_000, commit: 8)]) == ["persisted 9"])
         #expect(try bench.segments().first == 4)

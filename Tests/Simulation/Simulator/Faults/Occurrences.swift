@@ -31,6 +31,8 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case resetLeader = "resets of the connections to a live leader"
     case earlyElection = "vote requests of early elections"
     case receivedSnapshot = "received snapshots"
+    case readEntries = "reads of entries from the WAL"
+    case slowCatchUp = "followers that caught up over a slow link"
     case lostPeerQuery = "lost requests and responses between members"
     case forwardedLeaseRequest = "forwarded lease requests"
     case leaseRequestBeforeApply = "lease requests to a leader that had not applied its commits"

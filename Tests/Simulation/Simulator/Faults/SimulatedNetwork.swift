@@ -18,8 +18,28 @@ struct SimulatedNetwork {
     private var cut: Set<Link> = []
     /// Streams keep their order.
     private var lastArrival: [Link: UInt64] = [:]
+    /// The bandwidth of the links to a machine, by its number, if it differs from the usual one.
+    var bytesPerSecond: [Int: Int] = [:]
+    private let usualBytesPerSecond: Int?
+    /// Until when each link is busy with appends and snapshots.
+    private var busyUntil: [Link: UInt64] = [:]
 
-    init(random: RandomSource) { self.random = random }
+    init(random: RandomSource, bytesPerSecond: Int?) {
+        self.random = random
+        usualBytesPerSecond = bytesPerSecond
+    }
+
+    /// Returns when the last of `bytes` has left, after the earlier appends and snapshots of the
+    /// link; `nil` if the link has no limit. Other messages have a connection of their own.
+    mutating func departure(
+        of bytes: Int, from: SimulatedMember, to: SimulatedMember, at time: UInt64
+    ) -> UInt64? {
+        guard let rate = bytesPerSecond[to.number] ?? usualBytesPerSecond else { return nil }
+        let link = Link(from: from, to: to)
+        let end = max(time, busyUntil[link] ?? 0) + UInt64(bytes * 1_000_000_000 / rate)
+        busyUntil[link] = end
+        return end
+    }
 
     /// Returns the arrival time; `nil` if the message is lost.
     mutating func arrival(from: SimulatedMember, to: SimulatedMember, at time: UInt64, isLost: Bool)

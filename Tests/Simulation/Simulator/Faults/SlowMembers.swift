@@ -59,7 +59,7 @@ extension Simulation {
     /// Moves the leadership to the worst voter. Under a light load it must then come to one of the
     /// best, and stay there.
     mutating func checkLeadershipSettles() throws {
-        guard let leadership = plan.leadership, let first = leader else { return }
+        guard let leadership = plan.leadership, let first = currentLeader else { return }
         let list = first.process!.replica.members.list
         let voters = participants.filter { member in
             list.contains { $0.id == member.id && !$0.isLearner }
@@ -73,7 +73,7 @@ extension Simulation {
         first.process!.handler.proposer.transferLeadership(to: worst.id)
         try writeLightly(seconds: 3)
         var seconds = 0
-        while leader.map({ leadership.rank(of: $0.number) }) != bestRank {
+        while currentLeader.map({ leadership.rank(of: $0.number) }) != bestRank {
             // The stable period has doubled with each transfer of the run.
             guard seconds < 200 else {
                 throw Violation(description: "no member as good as m\(best.number) comes to lead")
@@ -82,14 +82,14 @@ extension Simulation {
             seconds += 1
         }
         if seconds > 0 { cluster.occurrences[.betterLeader] += 1 }
-        let term = leader?.process?.replica.status.term
+        let term = currentLeader?.process?.replica.status.term
         try writeLightly(seconds: 15)
-        guard leader?.process?.replica.status.term == term else {
+        guard currentLeader?.process?.replica.status.term == term else {
             throw Violation(description: "the leadership does not stay with the best member")
         }
     }
 
-    private var leader: SimulatedMember? {
+    var currentLeader: SimulatedMember? {
         participants.first { $0.process!.replica.status.raftState == .leader }
     }
 
@@ -98,7 +98,7 @@ extension Simulation {
         let never = Instant(nanoseconds: .max)
         for _ in 0..<seconds {
             let proposal = Proposal(id: 0, payload: .normal(.empty), expires: never)
-            _ = leader?.process?.mailboxes.consensus.post(.propose(proposal))
+            _ = currentLeader?.process?.mailboxes.consensus.post(.propose(proposal))
             let end = cluster.time.now + 1_000_000_000
             try wait(until: end + Simulation.livenessNanoseconds, "time stands still: ") {
                 $0.cluster.time.now >= end

@@ -85,6 +85,7 @@ struct OperatorPlan: Sendable {
         plan.releases = ReleasePlan(kind: .uniform)
         plan.mailboxCapacity = nil
         plan.leadership = nil
+        plan.catchUp = nil
         plan.hashChecks = HashCheckPlan()
         plan.latencyMicrosecondsMax = min(plan.latencyMicrosecondsMax, 20_000)
         plan.diskMicrosecondsMax = min(plan.diskMicrosecondsMax, 20_000)

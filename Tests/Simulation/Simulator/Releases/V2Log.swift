@@ -12,6 +12,8 @@ struct V2Log {
     private(set) var lastBare: LogIndex = 0
     /// The last entry with v2 keys that etcd 3.5 ignores.
     private(set) var lastCarrier: LogIndex = 0
+    /// Whether the entries with v2 keys are bare requests, by index.
+    private(set) var isBare: [LogIndex: Bool] = [:]
     private(set) var clusterVersion: SemanticVersion?
     /// Whether the version has been one at which members send bare v2 requests.
     private(set) var hasHadOldVersion = false
@@ -30,7 +32,9 @@ struct V2Log {
         case .internalRequest(let request):
             switch request.kind {
             case .v2(let inner): takeBare(inner, entry.index)
-            case .v2Keys: lastCarrier = entry.index
+            case .v2Keys:
+                lastCarrier = entry.index
+                isBare[entry.index] = false
             case .clusterVersionSet(let version): set(version, entry.index)
             default: break
             }
@@ -39,6 +43,7 @@ struct V2Log {
 
     private mutating func takeBare(_ request: V2Request, _ index: LogIndex) {
         lastBare = index
+        isBare[index] = true
         if request.path == Bytes("/0/version") { set(request.value.text, index) }
     }
 

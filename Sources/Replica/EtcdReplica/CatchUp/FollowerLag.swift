@@ -1,0 +1,67 @@
+//  What a leader reports about a follower that is catching up.
+
+package import Raft
+import RuntimeCore
+
+/// How far a follower is behind, and whether it gains on the leader. The raw values appear in log
+/// messages and as labels of metrics.
+package struct FollowerLag: Sendable, Equatable {
+    package enum Step: String, Sendable {
+        /// The leader makes or sends a snapshot.
+        case snapshot
+        /// The follower checks or restores a snapshot.
+        case restore
+        /// The leader sends entries from its WAL.
+        case entries
+    }
+
+    /// The reason why a follower cannot catch up.
+    package enum Obstacle: String, Sendable {
+        case slow, stalled
+        case fullDisk = "full-disk"
+        case failingSnapshots = "failing-snapshots"
+        case leaderDisk = "leader-disk"
+
+        /// A sentence about the follower, for an operator.
+        package var cause: String {
+            switch self {
+            case .slow: "its link or its disk is slower than the writes of the clients"
+            case .stalled: "it neither stores nor applies entries"
+            case .fullDisk: "its disk is full"
+            case .failingSnapshots: "the transfers of its snapshot fail"
+            case .leaderDisk: "the leader's disk has no room for the WAL segments that it needs"
+            }
+        }
+    }
+
+    /// Bytes per second in the last period: those that the follower has received, of entries or of
+    /// a snapshot, and those of the entries that the cluster has committed.
+    package struct Rates: Sendable, Equatable {
+        package var received: Int
+        package var written: Int
+
+        package init(received: Int, written: Int) {
+            self.received = received
+            self.written = written
+        }
+    }
+
+    package var member: MemberID
+    package var step: Step
+    /// The committed entries that the follower lacks, without those in its snapshot.
+    package var entries: Int
+    /// `nil` before the end of the first period, and after a period with a restore.
+    package var rates: Rates?
+    /// `nil` while the follower can be expected to catch up.
+    package var obstacle: Obstacle?
+
+    package init(
+        member: MemberID, step: Step, entries: Int, rates: Rates? = nil, obstacle: Obstacle? = nil
+    ) {
+        self.member = member
+        self.step = step
+        self.entries = entries
+        self.rates = rates
+        self.obstacle = obstacle
+    }
+}
