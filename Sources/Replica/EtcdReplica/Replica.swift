@@ -154,6 +154,7 @@ package final class Replica: Sendable {
         raft.preVote = configuration.preVote
         raft.maxUncommittedBytes = min(raft.maxUncommittedBytes, configuration.memoryBytes / 4)
         raft.maxInflightBytes = min(Limits.inflightBytesMax, configuration.memoryBytes / 16)
+        raft.maxMessageBytes = min(raft.maxMessageBytes, raft.maxInflightBytes)
         var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
             snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)

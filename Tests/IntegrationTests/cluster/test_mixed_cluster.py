@@ -113,7 +113,10 @@ def test_all_killed(cluster):
 @pytest.mark.long
 def test_snapshot_transfer(sender, receiver):
     """A member that has missed more entries than the leader's Raft log keeps receives a snapshot."""
-    with harness.Cluster(3, [sender, sender, receiver], flags=["--snapshot-count", "100"]) as three:
+    three = harness.Cluster(3, [sender, sender, receiver], flags=["--snapshot-count", "100"])
+    for member in () if harness.is_go(sender) else three.members[:2]:
+        member.flags += ["--snapshot-catchup-entries", "5000"]
+    with three:
         late = three.members[2]
         three.members[0].put("/before", "1")
         late.kill()
@@ -124,6 +127,7 @@ def test_snapshot_transfer(sender, receiver):
         key = f"/bulk/{(BEYOND_RAFT_LOG - 1) % 1000}"
         harness.eventually(lambda: late.get(key).json().get("node", {}).get("value") == last, 30,
                            "the snapshot")
+        assert any("sending database snapshot" in member.log() for member in three.members) or harness.is_go(sender)
         three.write_anywhere("/mark", "1")
         assert content.visible_state(late) == content.visible_state(three.members[0])
         late.kill()

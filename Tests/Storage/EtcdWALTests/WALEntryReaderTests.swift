@@ -53,7 +53,8 @@ struct WALEntryReaderTests {
                 // The snapshot may lie among the uncommitted entries, or beyond them.
                 term += 1
                 commit += UInt64(1 + random.below(8))
-                (base, log) = (entry(commit, term: term), [])
+                base = entry(commit, term: term)
+                log = []
                 try bench.wal.saveSnapshot(WALSnapshot(index: base.index, term: base.term))
             case 3:
                 guard let own = log.first(where: { $0.index.rawValue == commit }) else { break }

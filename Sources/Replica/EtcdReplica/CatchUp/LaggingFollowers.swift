@@ -47,7 +47,7 @@ struct LaggingFollowers {
     private let status: ReplicaStatus
     private let logger: Logger
     private var followers: [Follower] = []
-    /// The members that have been unreachable, and have not been streamed entries from memory since.
+    /// The members that have been unreachable, and have got no entries from memory since.
     private var absent: Set<MemberID> = []
     private var closedIndex = LogIndex(0)
 

@@ -24,7 +24,7 @@ struct CatchUpPlan: Sendable {
     static func draw(_ random: inout RandomSource, for plan: SimulationPlan) -> CatchUpPlan? {
         guard plan.memberCount > 1, plan.releases.kind != .mixed, plan.joining == nil,
             plan.backups == nil, plan.leadership == nil,
-            plan.mutation == .readsNoEntries || plan.mutation == nil && random.oneIn(8)
+            plan.mutation == .readsNoEntries || plan.mutation == nil && random.oneIn(2)
         else { return nil }
         return CatchUpPlan(
             absenceSeconds: [3, 35][random.below(2)], speed: 2 + random.below(3),
