@@ -38,8 +38,9 @@ package enum Limits {
     /// The most append messages in flight to one follower (etcd's value).
     package static let inflightAppendsMax = 512
     /// The most bytes of entries in flight to one follower, which stay in the leader's memory until
-    /// they are sent. They fill a link of 1 Gbit/s with a round trip of 250 ms.
-    package static let inflightBytesMax = 32 << 20
+    /// they are sent. This fills a link of 800 Mbit/s with a round trip of 150 ms, which is more
+    /// than TCP does with the default buffers of Linux.
+    package static let inflightBytesMax = 16 << 20
     /// The most bytes of committed entries in one `Ready`, and so in one message to the apply role.
     /// It does not limit a run of that role, which takes all waiting messages before it replies.
     package static let applyBatchBytesMax = 4 << 20

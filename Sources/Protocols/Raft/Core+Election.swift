@@ -249,6 +249,7 @@ extension Core {
         pendingConfIndex = 0
         uncommittedBytes = 0
         reads = ReadIndexQueue()
+        entriesWanted.removeAll()
         snapshotsWanted.removeAll()
     }
 

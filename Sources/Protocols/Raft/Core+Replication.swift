@@ -121,26 +121,29 @@ extension Core {
         entriesWanted.append(request)
     }
 
-    /// Sends the entries that the driver has read. If there are none, requests a snapshot.
-    mutating func provideEntries(_ stored: StoredEntries?, for request: EntriesRequest) {
+    /// Sends the entries that the driver has read. If there are none, requests a snapshot. Returns
+    /// false if the request is outdated.
+    mutating func provideEntries(_ stored: StoredEntries?, for request: EntriesRequest) -> Bool {
         guard raftState == .leader, let member = tracker.position(of: request.member),
             tracker.members[member].entriesWanted == request
-        else { return }
+        else { return false }
         tracker.members[member].entriesWanted = nil
+        defer { while sendAppend(member, evenIfEmpty: false) {} }
         let progress = tracker.members[member]
         // A response of the member may have changed what it needs since the request.
-        if progress.next - 1 == request.after, progress.termMax == request.termMax {
-            guard let stored else {
-                tracker.members[member].snapshotWanted = true
-                snapshotsWanted.append(request.member)
-                return
-            }
-            if tracker.members[member].goBack(to: stored.entries[0].index), !progress.isPaused {
-                let entries = progress.takesEntries ? stored.entries : []
-                sendAppend(member, entries, previousTerm: stored.previousTerm)
-            }
+        guard progress.next - 1 == request.after, progress.termMax == request.termMax else {
+            return false
         }
-        while sendAppend(member, evenIfEmpty: false) {}
+        guard let stored else {
+            tracker.members[member].snapshotWanted = true
+            snapshotsWanted.append(request.member)
+            return true
+        }
+        if tracker.members[member].goBack(to: stored.entries[0].index), !progress.isPaused {
+            let entries = progress.takesEntries ? stored.entries : []
+            sendAppend(member, entries, previousTerm: stored.previousTerm)
+        }
+        return true
     }
 
     /// Sends the snapshot that the driver has made for `receiver`. Returns false if it is no longer
@@ -271,7 +274,7 @@ extension Core {
         }
         if tracker.members[member].state == .replicate { tracker.members[member].becomeProbe() }
         // The search has reached the end of the memory, so the driver continues it on its disk.
-        if response.logTerm > 0, hint < log.base.index {
+        if response.logTerm > 0, hint < log.base.index, hint > tracker.members[member].match {
             tracker.members[member].termMax = response.logTerm
         }
         sendAppend(member, evenIfEmpty: true)

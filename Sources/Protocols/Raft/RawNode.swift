@@ -138,7 +138,11 @@ package struct RawNode: ~Copyable {
     /// gets no entries.
     ///
     /// - Parameter stored: `nil` if the follower is to get a snapshot instead.
-    package mutating func provideEntries(_ stored: StoredEntries?, for request: EntriesRequest) {
+    /// - Returns: false if the request is outdated, so that the response has no effect.
+    @discardableResult
+    package mutating func provideEntries(_ stored: StoredEntries?, for request: EntriesRequest)
+        -> Bool
+    {
         core.provideEntries(stored, for: request)
     }
 

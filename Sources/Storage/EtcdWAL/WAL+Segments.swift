@@ -131,24 +131,22 @@ extension WAL {
     package var availableBytes: Int? { directory.fileSystem.availableBytes(at: directory.path) }
 
     /// Returns the approximate size of the segments that `purge` would delete if it did not keep
-    /// the entries from `index` on.
-    package func bytes(beyond number: Int, from index: LogIndex) throws(WALError) -> Int {
+    /// the entries from `indexes` on.
+    package func bytes(beyond number: Int, from indexes: [LogIndex]) throws(WALError) -> Int {
         try withFileErrors { () throws(FileError) in
-            try surplus(beyond: number, keepingEntriesFrom: nil).count
-                - surplus(beyond: number, keepingEntriesFrom: index).count
+            try surplus(beyond: number, keepingEntriesFrom: []).count
+                - surplus(beyond: number, keepingEntriesFrom: indexes).count
         } * segmentBytes
     }
 
     /// Returns the segments that `purge` deletes, oldest first.
-    private func surplus(beyond number: Int, keepingEntriesFrom index: LogIndex?)
+    private func surplus(beyond number: Int, keepingEntriesFrom indexes: [LogIndex])
         throws(FileError) -> [SegmentName]
     {
         guard number > 0 else { return [] }
         let names = try directory.segments()
-        var oldestKept = (finished.first ?? tail.segment).name
-        if let index, let needed = names.last(where: { $0.firstIndex <= index }) {
-            oldestKept = min(oldestKept, needed)
-        }
+        let needed = indexes.compactMap { index in names.last { $0.firstIndex <= index } }
+        let oldestKept = needed.reduce((finished.first ?? tail.segment).name, min)
         return names.dropLast(number).filter { $0 < oldestKept }
     }
 
@@ -156,18 +154,18 @@ extension WAL {
     /// `number` of 0 keeps all, as in etcd.
     ///
     /// - Parameters:
-    ///   - index: the segments with this entry and all later ones stay. If the entry has already
-    ///     been deleted, the later ones are of no use, and do not stay.
+    ///   - indexes: the segments with these entries and all later ones stay. An entry that has
+    ///     already been deleted keeps nothing, because the later ones are of no use without it.
     ///   - limit: the maximum number of segments that this call deletes.
     /// - Returns: the former paths of the deleted segments.
-    package func purge(keeping number: Int, entriesFrom index: LogIndex? = nil, limit: Int = .max)
+    package func purge(keeping number: Int, entriesFrom indexes: [LogIndex] = [], limit: Int = .max)
         throws(WALError) -> [String]
     {
         try checkUsable()
         return try withFileErrors { () throws(FileError) in
             var purged: [String] = []
             // Oldest first, so that a crash leaves no gap.
-            for name in try surplus(beyond: number, keepingEntriesFrom: index).prefix(limit) {
+            for name in try surplus(beyond: number, keepingEntriesFrom: indexes).prefix(limit) {
                 let path = directory.path(of: name)
                 try directory.fileSystem.remove(path)
                 purged.append(path)

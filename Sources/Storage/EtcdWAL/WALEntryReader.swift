@@ -188,7 +188,9 @@ private struct EntryMap: WALRecordReceiver, Sendable {
     mutating func take(_ snapshot: WALSnapshot) -> String? {
         // A member saves its own snapshots only at committed entries. A received snapshot replaces
         // the whole Raft log, and the commit index after it says nothing about the entries before.
-        if snapshot.index > hardState.commit {
+        // Old releases of etcd write that commit index first, so the term is compared, too.
+        let run = snapshot.index <= lastIndex ? runs.last { $0.first <= snapshot.index } : nil
+        if snapshot.index > hardState.commit || run?.term ?? snapshot.term != snapshot.term {
             runs = [Run(first: snapshot.index, term: snapshot.term, position: recordStart)]
             lastIndex = snapshot.index
         }

@@ -90,13 +90,14 @@ struct MetricsReading: Sendable {
             followerLags[member] = FollowerLag(
                 member: MemberID(member),
                 step: label("step").flatMap(FollowerLag.Step.init) ?? .entries, entries: Int(value),
-                obstacle: label("obstacle").flatMap(FollowerLag.Obstacle.init))
+                rates: label("gains").flatMap(Bool.init).map {
+                    FollowerLag.Rates(received: 0, written: 0, gains: $0)
+                },
+                problem: label("problem").flatMap(FollowerLag.Problem.init))
         case "etcd_swift_catch_up_bytes_per_second":
-            guard let member = id("member_id"), let lag = followerLags[member] else { break }
-            var rates = lag.rates ?? FollowerLag.Rates(received: 0, written: 0)
-            if label("kind") == "received" { rates.received = Int(value) }
-            if label("kind") == "written" { rates.written = Int(value) }
-            followerLags[member]?.rates = rates
+            guard let member = id("member_id") else { break }
+            if label("kind") == "received" { followerLags[member]?.rates?.received = Int(value) }
+            if label("kind") == "written" { followerLags[member]?.rates?.written = Int(value) }
         case "grpc_server_started_total" where label("grpc_method") == "Status": statusCalls = value
         case "etcd_server_id": memberID = id("server_id")
         case "etcd_server_version": serverVersion = label("server_version")

@@ -352,6 +352,13 @@ struct CatchUpTests {
         #expect(!trend(growing + [nil] + growing.dropLast()).isLosing)
         #expect(
             trend(growing.reversed()).gainPerSecond == 20 && !trend(growing.reversed()).isLosing)
+        for (snapshots, isFull, word) in [(2, false, nil), (3, false, "3"), (1, true, "full")]
+            as [(UInt64, Bool, Substring?)]
+        {
+            let words = trend([nil]).problem(snapshots: snapshots, isDiskFull: isFull)?.split(
+                separator: " ")
+            #expect(word.map { words?.contains($0) == true } ?? (words == nil))
+        }
         // One burst of writes is no trend.
         #expect(!trend(growing.reversed().dropLast() + [9_000]).isLosing)
     }

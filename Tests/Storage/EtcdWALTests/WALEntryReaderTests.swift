@@ -108,7 +108,7 @@ struct WALEntryReaderTests {
             try bench.append([entry(index, bytes: 5_000)], state(1, commit: index))
         }
         bench.wal.releaseSegments(upTo: 4)
-        #expect(try bench.wal.purge(keeping: 1, entriesFrom: 2).count == 1)
+        #expect(try bench.wal.purge(keeping: 1, entriesFrom: [2, 4]).count == 1)
         #expect(throws: WALEntryReader.Failure.missing) { try bench.read(after: 1, through: 4) }
         #expect(try bench.read(after: 2, through: 4).entries.first?.index == 3)
         try bench.append(entries(5...9), state(1, commit: 4))

@@ -70,18 +70,18 @@ private let faults: [Fault] = [
     Fault("lag", .warning, "entry 3000 of 9000") { $0.members[1].status?.raftAppliedIndex = 3_000 },
     Fault("catching-up", .warning, "lacks 6000 entries; it gains: it receives 12 MB/s") {
         $0.members[1].status?.raftAppliedIndex = 3_000
-        $0.setCatchUp(step: "entries", obstacle: "none", received: 12_000_000)
+        $0.setCatchUp(step: "entries", problem: "none", received: 12_000_000)
     },
     Fault("catching-up", .problem, "it restores a snapshot, and lacks 6000 entries after that") {
         $0.members[1].status = nil
         $0.members[1].wait = MemberWait(.starting, situation: nil)
-        $0.setCatchUp(step: "restore", obstacle: "none", received: nil)
+        $0.setCatchUp(step: "restore", problem: "none", received: nil)
     },
     Fault("cannot-catch-up", .problem, "does not gain: it receives 2.0 MB/s, and clients write 3.0")
     {
         $0.members[1].status = nil
         $0.members[1].wait = MemberWait(.starting, situation: nil)
-        $0.setCatchUp(step: "snapshot", obstacle: "slow", received: 2_000_000)
+        $0.setCatchUp(step: "snapshot", problem: "slow", received: 2_000_000)
     },
     Fault("no-space", .problem, "alarm NOSPACE; the database uses 52 MB of 105 MB") {
         $0.alarms = [AlarmMember(memberID: 2, alarm: .nospace)]

@@ -75,11 +75,12 @@ extension Measurements {
     }
 
     /// Lets the leader report that member 2 lacks 6 000 entries, while clients write 3 MB/s.
-    mutating func setCatchUp(step: String, obstacle: String, received: Int?) {
+    mutating func setCatchUp(step: String, problem: String, received: Int?) {
         let rates = (received.map { [("received", $0), ("written", 3_000_000)] } ?? []).map {
             "etcd_swift_catch_up_bytes_per_second{member_id=\"2\",kind=\"\($0)\"} \($1)\n"
         }
-        let labels = "member_id=\"2\",step=\"\(step)\",obstacle=\"\(obstacle)\""
+        let gains = received.map { "\($0 > 3_000_000)" } ?? "unknown"
+        let labels = "member_id=\"2\",step=\"\(step)\",gains=\"\(gains)\",problem=\"\(problem)\""
         setMetrics(0, "etcd_swift_catch_up_entries{\(labels)} 6000\n" + rates.joined())
     }
 

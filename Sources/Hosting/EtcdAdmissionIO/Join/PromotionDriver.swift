@@ -102,8 +102,7 @@ package struct PromotionDriver: Sendable {
         _ applied: LogIndex, _ cluster: StatusResponse, after seconds: Int,
         _ progress: inout Progress
     ) {
-        // If the leader has compacted its Raft log, it sends its database first. Until then, the
-        // received bytes are the progress.
+        // The leader usually sends a snapshot first. Until then, its bytes are the progress.
         let received = transport.snapshots.receivedBytes.total
         let (done, all) =
             applied > 0
@@ -125,11 +124,13 @@ package struct PromotionDriver: Sendable {
             "received-snapshot-bytes": "\(received)",
         ]
         metadata["gained-entries-per-second"] = progress.trend.gainPerSecond.map { "\($0)" }
-        guard progress.trend.isLosing else {
+        let snapshots = transport.snapshots.receptions.total
+        let cause = progress.trend.problem(
+            snapshots: snapshots, isDiskFull: replica.status.isStorageFull)
+        guard let cause else {
             return logger.info("catching up with the cluster", metadata: metadata)
         }
-        let obstacle: FollowerLag.Obstacle = replica.status.isStorageFull ? .fullDisk : .slow
-        metadata["cause"] = "\(obstacle.cause)"
+        metadata["cause"] = "\(cause)"
         metadata["see"] = "troubleshooting.md#a-member-cannot-catch-up"
         logger.warning("this member cannot catch up with the cluster", metadata: metadata)
     }

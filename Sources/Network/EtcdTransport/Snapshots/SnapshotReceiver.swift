@@ -148,6 +148,7 @@ final class SnapshotReceiver: HTTPBodySink {
         }
         let counters = transport.peer(message.from)?.context.counters
         counters?.snapshotsReceived.begin()
+        transport.snapshots.receptions.add()
         incoming = Incoming(
             message: message, counters: counters, start: transport.clock.monotonic())
         transport.logger.info("receiving database snapshot", metadata: details())

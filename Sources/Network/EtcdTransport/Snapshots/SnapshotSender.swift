@@ -1,5 +1,4 @@
-//  Sends snapshots to a peer that needs Raft log entries which have been compacted
-//  (Protocol/peer-and-disk.md 2.5).
+//  Sends snapshots to a peer that cannot catch up by entries (Protocol/peer-and-disk.md 2.5).
 
 import EtcdHTTPClient
 import Logging

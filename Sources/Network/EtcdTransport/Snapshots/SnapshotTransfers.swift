@@ -36,6 +36,8 @@ package final class SnapshotTransfers: Sendable {
     package let syncing = Histogram(first: 0.001, count: 14)
     /// The bytes of databases received so far, those of unfinished transfers included.
     package let receivedBytes = Counter()
+    /// The number of snapshots that have begun to arrive.
+    package let receptions = Counter()
     private let sending = Atomic<Int>(0)
     private let receiving = Atomic<Int>(0)
 

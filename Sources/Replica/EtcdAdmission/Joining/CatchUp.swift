@@ -1,5 +1,6 @@
 //  The rule by which a learner has caught up.
 
+import EtcdReplica
 import Raft
 
 /// A learner has caught up when, at several checks in succession, it has applied everything that
@@ -50,7 +51,18 @@ package struct JoinTrend: Sendable {
         return (first - last) / (recent.count - 1)
     }
 
-    package var isLosing: Bool {
+    /// Returns why the learner cannot catch up; `nil` if it can be expected to.
+    ///
+    /// - Parameter snapshots: how many snapshots have begun to arrive. A change of the leader
+    ///   explains a second one.
+    package func problem(snapshots: UInt64, isDiskFull: Bool) -> String? {
+        if isDiskFull { return FollowerLag.Problem.fullDisk.cause }
+        if isLosing { return FollowerLag.Problem.slow.cause }
+        guard snapshots > 2, gainPerSecond ?? 0 <= 0 else { return nil }
+        return "it has been sent \(snapshots) snapshots; the leader's log tells why"
+    }
+
+    var isLosing: Bool {
         guard lags.count > 2 * Self.period else { return false }
         let (first, middle, last) = (lags[0], lags[Self.period], lags[2 * Self.period])
         return 0 < first && first <= middle && middle <= last

@@ -16,7 +16,7 @@ package struct FollowerLag: Sendable, Equatable {
     }
 
     /// The reason why a follower cannot catch up.
-    package enum Obstacle: String, Sendable {
+    package enum Problem: String, Sendable {
         case slow, stalled
         case fullDisk = "full-disk"
         case failingSnapshots = "failing-snapshots"
@@ -28,7 +28,7 @@ package struct FollowerLag: Sendable, Equatable {
             case .slow: "its link or its disk is slower than the writes of the clients"
             case .stalled: "it neither stores nor applies entries"
             case .fullDisk: "its disk is full"
-            case .failingSnapshots: "the transfers of its snapshot fail"
+            case .failingSnapshots: "the leader cannot make or send its snapshot"
             case .leaderDisk: "the leader's disk has no room for the WAL segments that it needs"
             }
         }
@@ -39,8 +39,11 @@ package struct FollowerLag: Sendable, Equatable {
     package struct Rates: Sendable, Equatable {
         package var received: Int
         package var written: Int
+        /// Whether the follower lacks fewer bytes or fewer entries than before.
+        package var gains: Bool
 
-        package init(received: Int, written: Int) {
+        package init(received: Int, written: Int, gains: Bool) {
+            self.gains = gains
             self.received = received
             self.written = written
         }
@@ -50,18 +53,18 @@ package struct FollowerLag: Sendable, Equatable {
     package var step: Step
     /// The committed entries that the follower lacks, without those in its snapshot.
     package var entries: Int
-    /// `nil` before the end of the first period, and after a period with a restore.
+    /// `nil` before the end of the first period, and after one with a restore.
     package var rates: Rates?
     /// `nil` while the follower can be expected to catch up.
-    package var obstacle: Obstacle?
+    package var problem: Problem?
 
     package init(
-        member: MemberID, step: Step, entries: Int, rates: Rates? = nil, obstacle: Obstacle? = nil
+        member: MemberID, step: Step, entries: Int, rates: Rates? = nil, problem: Problem? = nil
     ) {
         self.member = member
         self.step = step
         self.entries = entries
         self.rates = rates
-        self.obstacle = obstacle
+        self.problem = problem
     }
 }

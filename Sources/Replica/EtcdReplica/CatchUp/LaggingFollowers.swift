@@ -8,7 +8,7 @@ import RuntimeCore
 /// Decides whether a follower gets entries from the WAL or a snapshot, and which entries the WAL
 /// must keep for it. Reports the progress of each such follower. Part of the consensus role.
 struct LaggingFollowers {
-    /// A follower, from its first read of the WAL until it has caught up.
+    /// A follower, from when it falls behind the leader's memory until it has caught up.
     private struct Follower {
         let id: MemberID
         /// The commit index when the leader last had to read the WAL for it. The follower has
@@ -16,7 +16,6 @@ struct LaggingFollowers {
         var goal: LogIndex
         /// Until when the WAL keeps its entries.
         var keptUntil: Instant
-        var reader = WALEntryReader()
         /// It gets entries after this index or a later one without another decision.
         var takesEntriesAfter: LogIndex?
         /// Why it gets a snapshot; `nil` if it does not, or if that snapshot has arrived.
@@ -24,7 +23,7 @@ struct LaggingFollowers {
         var isReceivingSnapshot = false
         /// The number of consecutive transfers that have failed.
         var failedSnapshots = 0
-        /// `WALRetention.shortages` when the follower last began to get entries.
+        /// `WALRetention.shortages` when the WAL began to keep its present entries.
         var shortages: UInt64
         /// Whether the WAL has lost its entries because the leader's disk had no room.
         var hasMetShortage = false
@@ -47,6 +46,8 @@ struct LaggingFollowers {
     private let status: ReplicaStatus
     private let logger: Logger
     private var followers: [Follower] = []
+    /// They last for the term, because a new reader must scan a segment before its first entry.
+    private var readers: [MemberID: WALEntryReader] = [:]
     /// The members that have been unreachable, and have got no entries from memory since.
     private var absent: Set<MemberID> = []
     private var closedIndex = LogIndex(0)
@@ -64,11 +65,25 @@ struct LaggingFollowers {
     /// Records that the entries up to `index` must not be sent any more.
     mutating func close(upTo index: LogIndex) { closedIndex = max(closedIndex, index) }
 
+    mutating func noteUnreachable(_ id: MemberID) { absent.insert(id) }
+
     mutating func leaderChanged() {
         followers = []
+        readers = [:]
         absent = []
-        status.retention.neededIndex = nil
+        status.retention.neededIndexes = []
         status.followerLags = []
+    }
+
+    /// Returns the place of a member in `followers`, and adds it if it is not there yet.
+    private mutating func track(_ id: MemberID, commit: LogIndex, _ now: Instant) -> Int {
+        if let place = followers.firstIndex(where: { $0.id == id }) { return place }
+        followers.append(
+            Follower(
+                id: id, goal: commit,
+                keptUntil: now.advanced(byMilliseconds: Self.patienceMilliseconds),
+                shortages: status.retention.shortages.total))
+        return followers.count - 1
     }
 
     // MARK: entries or a snapshot
@@ -81,62 +96,58 @@ struct LaggingFollowers {
         guard let progress = node.status.progress.first(where: { $0.id == request.member }) else {
             return
         }
-        let place = followers.firstIndex { $0.id == request.member } ?? followers.count
-        if place == followers.count {
-            followers.append(
-                Follower(
-                    id: request.member, goal: node.commit,
-                    keptUntil: now.advanced(byMilliseconds: Self.patienceMilliseconds),
-                    shortages: status.retention.shortages.total))
-        }
+        let place = track(progress.id, commit: node.commit, now)
         followers[place].goal = node.commit
         // A decision stands until the follower has caught up. Otherwise the entries that are
         // written during a snapshot could be the reason for the next one.
         let isDecided = followers[place].takesEntriesAfter.map { $0 <= request.after } ?? false
         // A follower that is merely late gets entries, because a snapshot would end its v2 watches
         // and its tokens.
-        let hasReturned = !isDecided && (progress.state == .probe || absent.contains(progress.id))
+        let hasReturned = !isDecided && (progress.match == 0 || absent.contains(progress.id))
         if hasReturned { followers[place].isReported = true }
         let compares = hasReturned && settings.catchUpEntries == nil
         let read = EntryRead(
-            request: request, reader: followers[place].reader,
+            request: request, reader: readers[progress.id] ?? WALEntryReader(),
             comparesAbove: compares ? settings.logCacheBytes : nil)
+        let entriesMax = Int(clamping: settings.catchUpEntries ?? .max)
         if request.after == 0 {
             finish(read, .failure(.emptyLog), of: &node, &outputs)
         } else if request.after < closedIndex {
             finish(read, .failure(.closed), of: &node, &outputs)
-        } else if !isDecided, request.through - request.after > Int(clamping: catchUpEntries) {
+        } else if !isDecided, request.through - request.after > entriesMax {
             finish(read, .failure(.tooManyEntries), of: &node, &outputs)
         } else {
             outputs.append(.readEntries(read))
         }
     }
 
-    private var catchUpEntries: UInt64 { settings.catchUpEntries ?? .max }
-
     /// Passes the result of a read to the Raft core.
     mutating func finish(
         _ read: EntryRead, _ result: Result<StoredEntries, EntryRead.Refusal>,
         of node: inout RawNode, _ outputs: inout [ConsensusOutput]
     ) {
-        let place = followers.firstIndex { $0.id == read.request.member }
-        if let place { followers[place].reader = read.reader }
+        let result = result.flatMap {
+            $0.entries[0].index > closedIndex ? result : .failure(.closed)
+        }
+        let isUsed = node.provideEntries(try? result.get(), for: read.request)
+        guard let place = followers.firstIndex(where: { $0.id == read.request.member }) else {
+            return
+        }
+        readers[read.request.member] = read.reader
+        guard isUsed else { return }
         switch result {
-        case .success(let stored) where stored.entries[0].index <= closedIndex:
-            finish(read, .failure(.closed), of: &node, &outputs)
-        case .success(let stored):
-            node.provideEntries(stored, for: read.request)
-            if let place, followers[place].takesEntriesAfter == nil {
-                followers[place].takesEntriesAfter = 0
-            }
+        case .success:
+            followers[place].takesEntriesAfter = 0
+            followers[place].refusal = nil
+            followers[place].failedSnapshots = 0
+            followers[place].hasMetShortage = false
         case .failure(let refusal):
-            node.provideEntries(nil, for: read.request)
             // A read begins at the head of a segment, so the entries after the snapshot could not
             // be read from this one either.
             if case .wal(.corrupted(let segment, _)) = refusal {
                 outputs.append(.leaveSegment(segment))
             }
-            if let place { note(refusal, at: place) }
+            note(refusal, at: place)
         }
     }
 
@@ -174,12 +185,8 @@ struct LaggingFollowers {
     ///
     /// - Parameter health: returns the health that a follower has reported.
     mutating func tick(_ now: Instant, raft: RaftStatus, health: (MemberID) -> MemberHealth) {
-        for progress in raft.progress {
-            if progress.state == .probe || progress.silentTicks >= settings.electionTicks {
-                absent.insert(progress.id)
-            } else if progress.next >= raft.firstIndex, progress.silentTicks <= 1 {
-                absent.remove(progress.id)
-            }
+        for progress in raft.progress where progress.id != raft.id {
+            observe(progress, raft, health(progress.id), now)
         }
         if followers.isEmpty { return }
         var needed: [LogIndex] = []
@@ -192,13 +199,35 @@ struct LaggingFollowers {
             // The entry before the first missing one is needed for its term.
             let last = progress.state == .replicate ? progress.match : progress.next - 1
             let lag = measure(&follower, progress, at: last, raft, health(follower.id), now)
-            let isMakingSnapshot = progress.needsSnapshot && progress.state != .snapshot
-            if now < follower.keptUntil { needed.append(isMakingSnapshot ? raft.applied : last) }
-            if follower.isReported { lags.append(lag) }
+            let awaitsSnapshot = follower.refusal != nil && !follower.isReceivingSnapshot
+            if now < follower.keptUntil { needed.append(awaitsSnapshot ? raft.applied : last) }
+            if let lag { lags.append(lag) }
             return follower
         }
-        status.retention.neededIndex = needed.min()
+        status.retention.neededIndexes = needed
         status.followerLags = lags
+    }
+
+    /// Notices a member that is unreachable, and one that is behind without needing a read yet. For
+    /// example, a member drops appends while it restores a snapshot.
+    private mutating func observe(
+        _ progress: MemberProgress, _ raft: RaftStatus, _ health: MemberHealth, _ now: Instant
+    ) {
+        if isUnreachable(progress) { absent.insert(progress.id) }
+        guard progress.recentActive, progress.silentTicks <= 1 else { return }
+        if health.contains(.restoring) {
+            // Even if its snapshot has come from an earlier leader, it must not get another one.
+            let place = track(progress.id, commit: raft.commit, now)
+            followers[place].takesEntriesAfter = followers[place].takesEntriesAfter ?? 0
+        } else if progress.next < raft.firstIndex {
+            _ = track(progress.id, commit: raft.commit, now)
+        } else if progress.state == .replicate {
+            absent.remove(progress.id)
+        }
+    }
+
+    private func isUnreachable(_ progress: MemberProgress) -> Bool {
+        progress.silentTicks >= settings.electionTicks && progress.state != .snapshot
     }
 
     /// Returns whether the follower has caught up or stopped. Logs which of the two has happened.
@@ -206,24 +235,25 @@ struct LaggingFollowers {
         _ follower: Follower, _ progress: MemberProgress, _ raft: RaftStatus, _ health: MemberHealth
     ) -> Bool {
         if progress.needsSnapshot { return false }
-        let isSilent =
+        let hasStopped =
             UInt64(progress.silentTicks) * settings.tickMilliseconds >= Self.silenceMilliseconds
         let hasCaughtUp =
             progress.match >= follower.goal && progress.next >= raft.firstIndex
             && !health.contains(.restoring)
-        if follower.isReported, hasCaughtUp || isSilent {
+        if follower.logged != nil, hasCaughtUp || hasStopped {
             logger.info(
                 hasCaughtUp ? "follower has caught up" : "follower has stopped catching up",
                 metadata: ["remote-peer-id": "\(follower.id)"])
         }
-        return hasCaughtUp || isSilent
+        return hasCaughtUp || hasStopped
     }
 
     /// Records a tick for a follower that has the entries up to `last`, and logs what is new.
+    /// Returns what the metrics say about it, if anything.
     private func measure(
         _ follower: inout Follower, _ progress: MemberProgress, at last: LogIndex,
         _ raft: RaftStatus, _ health: MemberHealth, _ now: Instant
-    ) -> FollowerLag {
+    ) -> FollowerLag? {
         let transfer = sensors.snapshotTransfer(follower.id)
         var lag = FollowerLag(
             member: follower.id, step: progress.needsSnapshot ? .snapshot : .entries,
@@ -233,30 +263,35 @@ struct LaggingFollowers {
         {
             lag.step = .restore
         }
-        let sample = CatchUpTrend.Sample(
-            at: now, receivedBytes: progress.acknowledgedBytes + transfer.sentBytes,
-            writtenBytes: raft.committedBytes, entries: lag.entries)
-        let endsPeriod = follower.trend.take(sample, step: lag.step)
-        if lag.step != .entries || endsPeriod && follower.trend.gains {
+        // In these cases it takes few entries, which says nothing about its speed.
+        if lag.step == .restore || isUnreachable(progress) { follower.trend.skipPeriod() }
+        let endsPeriod = follower.trend.take(
+            CatchUpTrend.Sample(
+                at: now, receivedBytes: progress.acknowledgedBytes + transfer.sentBytes,
+                writtenBytes: raft.committedBytes, entries: lag.entries),
+            comparesEntries: lag.step == .entries)
+        lag.rates = follower.trend.rates
+        if lag.step != .entries || endsPeriod && lag.rates?.gains == true {
             follower.keptUntil = now.advanced(byMilliseconds: Self.patienceMilliseconds)
         }
         if endsPeriod { follower.isReported = true }
-        lag.rates = follower.trend.rates
-        lag.obstacle = obstacle(of: follower, health)
-        if follower.isReported,
-            endsPeriod || follower.logged == nil || lag.obstacle != follower.logged?.obstacle
-        {
+        guard follower.isReported, !isUnreachable(progress) else { return nil }
+        lag.problem = problem(of: follower, health)
+        if endsPeriod || follower.logged == nil || lag.problem != follower.logged?.problem {
             follower.logged = lag
             log(lag)
         }
         return lag
     }
 
-    private func obstacle(of follower: Follower, _ health: MemberHealth) -> FollowerLag.Obstacle? {
+    private func problem(of follower: Follower, _ health: MemberHealth) -> FollowerLag.Problem? {
         if health.contains(.full) { return .fullDisk }
         if follower.failedSnapshots >= 2 { return .failingSnapshots }
-        if follower.trend.losingPeriods >= 2 { return health.contains(.stalled) ? .stalled : .slow }
-        return follower.hasMetShortage ? .leaderDisk : nil
+        guard follower.trend.losingPeriods >= 2 else {
+            return follower.hasMetShortage ? .leaderDisk : nil
+        }
+        if follower.refusal != nil, follower.trend.rates?.received == 0 { return .failingSnapshots }
+        return health.contains(.stalled) ? .stalled : .slow
     }
 
     // MARK: log messages
@@ -267,13 +302,14 @@ struct LaggingFollowers {
             "entries-behind": "\(lag.entries)",
         ]
         if let rates = lag.rates {
+            metadata["gains"] = "\(rates.gains)"
             metadata["received-per-second"] = "\(SizeText.text(rates.received))"
             metadata["written-per-second"] = "\(SizeText.text(rates.written))"
         }
-        guard let obstacle = lag.obstacle else {
+        guard let problem = lag.problem else {
             return logger.info("follower is catching up", metadata: metadata)
         }
-        metadata["cause"] = "\(obstacle.cause)"
+        metadata["cause"] = "\(problem.cause)"
         metadata["see"] = "troubleshooting.md#a-member-cannot-catch-up"
         logger.warning("follower cannot catch up", metadata: metadata)
     }

@@ -6,15 +6,15 @@ import RuntimeCore
 /// What the consensus role, the WAL role and the backups tell each other about the segments that
 /// stay for followers. Thread-safe.
 package final class WALRetention: Sendable {
-    private let values = Locked<(neededIndex: LogIndex?, keptBytes: Int, sharesDisk: Bool)>(
-        (nil, 0, true))
+    private let values = Locked<(needed: [LogIndex], keptBytes: Int, sharesDisk: Bool)>(
+        ([], 0, true))
     /// How often the WAL role has deleted such a segment, because the member needed the space.
     let shortages = Counter()
 
-    /// The oldest entry that a follower needs; `nil` if none does. The consensus role sets it.
-    package internal(set) var neededIndex: LogIndex? {
-        get { values.withLock { $0.neededIndex } }
-        set { values.withLock { $0.neededIndex = newValue } }
+    /// The oldest entry that each follower needs. The consensus role sets it.
+    package internal(set) var neededIndexes: [LogIndex] {
+        get { values.withLock { $0.needed } }
+        set { values.withLock { $0.needed = newValue } }
     }
 
     /// The size of the segments that stay only for followers. The WAL role sets it.

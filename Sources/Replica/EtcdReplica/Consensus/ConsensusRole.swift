@@ -34,6 +34,8 @@ package struct ConsensusRole: Role, ~Copyable {
     private var forwarded = ForwardedProposals()
     private var reads: ReadIndexRounds
     private var lagging: LaggingFollowers
+    /// The highest term of an append that this member has received.
+    private var lastAppendTerm = Term(0)
     /// Whether this member is the only voter, which needs no votes of others to lead.
     private var isSingleVoter: Bool
     private var learners: Set<MemberID>
@@ -115,6 +117,12 @@ package struct ConsensusRole: Role, ~Copyable {
             || node.unappliedBytes >= settings.backlogBytesMax
     }
 
+    /// Returns false if an append must be dropped; the leader sends its entries again. The first
+    /// append of a term always passes. The response tells the new leader which entries to keep.
+    private mutating func takesAppend(of term: Term) -> Bool {
+        exchange(&lastAppendTerm, with: max(term, lastAppendTerm)) < term || !isBacklogFull
+    }
+
     private var takesProposals: Bool { node.takesProposals && !(node.isLeader && isBacklogFull) }
 
     private mutating func take(
@@ -141,8 +149,7 @@ package struct ConsensusRole: Role, ~Copyable {
                 choice.receive(message, leading: node.isLeader ? node.term : nil, at: now)
                 if message.kind == .propose {
                     take(forwarded: message, now, &outputs)
-                } else if message.kind != .append || !isBacklogFull {
-                    // The leader sends the entries of a dropped append again.
+                } else if message.kind != .append || takesAppend(of: message.term) {
                     node.step(message)
                     noteAcknowledgement(message)
                     noteTransfer(message)
@@ -172,6 +179,7 @@ package struct ConsensusRole: Role, ~Copyable {
                 lagging.snapshotBegan(to: peer, at: snapshot.metadata.index)
             }
         case .peerUnreachable(let id):
+            lagging.noteUnreachable(id)
             node.reportUnreachable(id)
         case .peerRefused(let id):
             guard id == node.leader, choice.hasLeaderEnded(node.status) else { return }

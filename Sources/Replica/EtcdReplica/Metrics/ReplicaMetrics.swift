@@ -142,7 +142,8 @@ package final class ReplicaMetrics: Sendable {
             lags.map {
                 let labels =
                     "member_id=\"\($0.member)\",step=\"\($0.step.rawValue)\","
-                    + "obstacle=\"\($0.obstacle?.rawValue ?? "none")\""
+                    + "gains=\"\($0.rates.map { "\($0.gains)" } ?? "unknown")\","
+                    + "problem=\"\($0.problem?.rawValue ?? "none")\""
                 return (labels, Double($0.entries))
             })
         text.family(

@@ -319,13 +319,12 @@ package struct WALRole: Role {
         return hasPurged
     }
 
-    /// Returns the oldest entry that stays in the WAL for followers, beyond `--max-wals`. Returns
-    /// `nil` if no follower needs one, or if the member needs the disk space itself.
-    private mutating func entriesKept(_ now: Instant, isFull: Bool) throws(WALError) -> LogIndex? {
+    /// Returns the entries from which the WAL stays for followers, beyond `--max-wals`. Returns
+    /// none if the member needs the disk space itself.
+    private mutating func entriesKept(_ now: Instant, isFull: Bool) throws(WALError) -> [LogIndex] {
         let retention = status.retention
-        let needed = retention.neededIndex
-        var bytes = 0
-        if let needed { bytes = try wal.bytes(beyond: settings.maxWALs, from: needed) }
+        let needed = retention.neededIndexes
+        let bytes = needed.isEmpty ? 0 : try wal.bytes(beyond: settings.maxWALs, from: needed)
         retention.keptBytes = bytes
         guard bytes > 0 else { return needed }
         nextPurge = now.advanced(byMilliseconds: settings.spaceCheckMilliseconds)
@@ -340,7 +339,7 @@ package struct WALRole: Role {
         logger.warning(
             "disk space is low; deleting WAL segments that a follower needs",
             metadata: ["free": "\(SizeText.text(free))", "needed": "\(SizeText.text(reserve))"])
-        return nil
+        return []
     }
 
     private var snapshotWaits: Bool {

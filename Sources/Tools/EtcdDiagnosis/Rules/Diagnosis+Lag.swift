@@ -10,7 +10,7 @@ extension Diagnosis {
         measured.members.compactMap { member in
             guard let (leader, lag) = measured.lag(of: member) else { return nil }
             let log = Finding.Command.log(matching: "-E 'follower|snapshot'", member: leader.title)
-            guard let obstacle = lag.obstacle else {
+            guard let problem = lag.problem else {
                 // A member that waits at startup serves no clients.
                 return Finding(
                     member.wait == nil ? .warning : .problem, "catching-up",
@@ -19,10 +19,10 @@ extension Diagnosis {
                     evidence: lag.evidence, step: "run diagnose again in half a minute", next: log)
             }
             return Finding(
-                .problem, "cannot-catch-up", "\(member.title) cannot catch up: \(obstacle.cause)",
+                .problem, "cannot-catch-up", "\(member.title) cannot catch up: \(problem.cause)",
                 evidence: lag.evidence,
-                step: "\(obstacle.step); see troubleshooting.md#a-member-cannot-catch-up",
-                next: obstacle == .stalled ? .log(member: member.title) : log)
+                step: "\(problem.step); see troubleshooting.md#a-member-cannot-catch-up",
+                next: problem == .stalled ? .log(member: member.title) : log)
         }
     }
 
@@ -63,13 +63,13 @@ extension FollowerLag {
             case .entries: "it lacks \(lacking)"
             }
         guard let rates else { return position }
-        let trend = rates.received > rates.written ? "it gains" : "it does not gain"
+        let trend = rates.gains ? "it gains" : "it does not gain"
         return "\(position); \(trend): it receives \(SizeText.text(rates.received))/s, and clients "
             + "write \(SizeText.text(rates.written))/s"
     }
 }
 
-extension FollowerLag.Obstacle {
+extension FollowerLag.Problem {
     fileprivate var step: String {
         switch self {
         case .slow: "write less for a while, or give the member a faster link or disk"

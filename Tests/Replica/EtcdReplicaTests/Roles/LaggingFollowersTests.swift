@@ -22,15 +22,17 @@ private final class LagBench {
     /// The last entry that member 3 has, and the last one that it has been sent.
     private var (match, sent) = (LogIndex(5), LogIndex(5))
 
-    init(catchUpEntries: UInt64? = nil) {
+    /// - Parameter returns: whether member 3 has been unreachable.
+    init(catchUpEntries: UInt64? = nil, returns: Bool = true) {
         bench = ConsensusBench(catchUpEntries: catchUpEntries, memoryBytes: 15)
         bench.lead()
         while bench.lastIndex < 20 { bench.write() }
         bench.tick()
+        if returns { bench.settle([.peerUnreachable(3)]) }
         take(bench.receive(Message(.appendResponse, from: 3, index: 5)))
     }
 
-    var needed: LogIndex? { bench.status.retention.neededIndex }
+    var needed: LogIndex? { bench.status.retention.neededIndexes.first }
     var lag: FollowerLag? { bench.status.followerLags.first }
 
     private func take(_ outputs: [ConsensusOutput]) {
@@ -102,6 +104,7 @@ struct LaggingFollowersTests {
     func comparesOnce() {
         let leader = LagBench()
         #expect(leader.reads.map { $0.comparesAbove != nil } == [true])
+        #expect(LagBench(returns: false).reads.map(\.comparesAbove) == [nil])
         leader.read()
         #expect(leader.reads.map { $0.comparesAbove != nil } == [false])
         leader.run(seconds: 2, speed: 20)
@@ -132,8 +135,9 @@ struct LaggingFollowersTests {
         #expect(leader.lag?.entries == 140 && leader.reads.map(\.comparesAbove) == [nil])
         leader.health = []
         leader.run(seconds: 100, writes: 1, speed: 2)
-        #expect(leader.needed ?? 0 > snapshot + 190 && leader.lag?.obstacle == nil)
-        #expect(leader.lag?.rates == FollowerLag.Rates(received: 2_000, written: 1_000))
+        #expect(leader.needed ?? 0 > snapshot + 190 && leader.lag?.problem == nil)
+        #expect(
+            leader.lag?.rates == FollowerLag.Rates(received: 2_000, written: 1_000, gains: true))
         leader.run(seconds: 45, writes: 1, speed: 2)
         #expect(leader.snapshotsWanted == 1 && leader.lag == nil && leader.needed == nil)
     }
@@ -161,13 +165,14 @@ struct LaggingFollowersTests {
     func losing() {
         let leader = LagBench()
         leader.run(seconds: 31, writes: 3, speed: 2)
-        #expect(leader.lag?.obstacle == .slow && leader.needed != nil)
-        #expect(leader.lag?.rates == FollowerLag.Rates(received: 2_000, written: 3_000))
+        #expect(leader.lag?.problem == .slow && leader.needed != nil)
+        #expect(
+            leader.lag?.rates == FollowerLag.Rates(received: 2_000, written: 3_000, gains: false))
         #expect(leader.bench.log.count(containing: "follower cannot catch up") == 1)
         leader.run(seconds: 30, writes: 3, speed: 2)
         #expect(leader.needed == nil)
         leader.run(seconds: 15, writes: 1, speed: 2)
-        #expect(leader.lag?.obstacle == nil && leader.needed != nil)
+        #expect(leader.lag?.problem == nil && leader.needed != nil)
     }
 
     @Test("one burst of writes does not cost a follower its entries")
@@ -176,7 +181,7 @@ struct LaggingFollowersTests {
         leader.run(seconds: 5, writes: 30, speed: 2)
         for _ in 0..<12 {
             leader.run(seconds: 10, writes: 1, speed: 2)
-            #expect(leader.needed != nil && leader.lag?.obstacle == nil)
+            #expect(leader.needed != nil && leader.lag?.problem == nil)
         }
     }
 
@@ -188,9 +193,36 @@ struct LaggingFollowersTests {
         leader.run(seconds: 1, speed: 1)
         leader.health = hasStopped ? nil : [.restoring, .stalled]
         leader.run(seconds: 20)
-        #expect(leader.needed == 6)
+        #expect(leader.needed == 6 && (leader.lag == nil) == hasStopped)
         leader.run(seconds: hasStopped ? 11 : 56)
-        #expect(leader.needed == nil && leader.lag?.obstacle == (hasStopped ? nil : .stalled))
+        #expect(leader.needed == nil && leader.lag?.problem == (hasStopped ? nil : .stalled))
+    }
+
+    @Test("a new leader keeps the entries of a follower that drops appends during its restore")
+    func restoresAtElection() {
+        let bench = ConsensusBench()
+        bench.lead()
+        let report = LeaderCandidacy(priority: 0, health: .restoring).field
+        for _ in 0..<3 {
+            bench.write()
+            bench.receive(Message(.heartbeatResponse, from: 3, vote: report))
+            bench.tick()
+        }
+        #expect(bench.status.retention.neededIndexes == [1])
+    }
+
+    @Test("a follower with a full backlog tells each new leader where its Raft log ends")
+    func respondsToProbe() {
+        let bench = ConsensusBench(memoryBytes: 8)
+        bench.isApplying = false
+        let entries = [Entry(term: 2, index: 2)]
+        bench.receive(
+            Message(.append, from: 2, term: 2, logTerm: 1, index: 1, entries: entries, commit: 2))
+        let hints = ([2, 3, 3] as [Term]).map {
+            bench.receive(Message(.append, from: 2, term: $0, logTerm: 2, index: 9)).sent.map(
+                \.rejectHint)
+        }
+        #expect(hints == [[], [2], []])
     }
 
     @Test("a former leader keeps nothing")
@@ -202,31 +234,31 @@ struct LaggingFollowersTests {
         #expect(leader.needed == nil && leader.lag == nil)
     }
 
-    // MARK: obstacles
+    // MARK: problems
 
     @Test("a link that is slower than the writes is reported during the snapshot")
     func slowSnapshot() {
         let leader = LagBench()
         leader.refuse(.wal(.missing))
         leader.beginSnapshot()
-        for (bytes, obstacle) in [(2_000, .slow), (4_000, nil)] as [(Int, FollowerLag.Obstacle?)] {
+        for (bytes, problem) in [(2_000, .slow), (4_000, nil)] as [(Int, FollowerLag.Problem?)] {
             for _ in 0..<31 {
                 leader.bench.databases.noteSent(bytes, to: 3, isComplete: false)
                 leader.run(seconds: 1, writes: 3)
             }
-            #expect(leader.lag?.obstacle == obstacle)
+            #expect(leader.lag?.problem == problem)
         }
     }
 
     @Test("snapshots that keep failing, and full disks, are reported")
-    func obstacles() {
+    func problems() {
         let leader = LagBench()
-        for obstacle in [nil, .failingSnapshots] as [FollowerLag.Obstacle?] {
+        for problem in [nil, .failingSnapshots] as [FollowerLag.Problem?] {
             leader.refuse(.wal(.missing))
             leader.beginSnapshot()
             leader.endSnapshot(succeeded: false)
             leader.run(seconds: 1)
-            #expect(leader.lag?.obstacle == obstacle)
+            #expect(leader.lag?.problem == problem && leader.needed == 20)
         }
         #expect(leader.bench.log.count(containing: "follower needs a snapshot") == 1)
         leader.refuse(.wal(.missing))
@@ -236,9 +268,24 @@ struct LaggingFollowersTests {
         leader.endSnapshot()
         leader.refuse(.wal(.missing))
         leader.run(seconds: 1)
-        #expect(leader.lag?.obstacle == .leaderDisk)
+        #expect(leader.lag?.problem == .leaderDisk)
         leader.health = .full
         leader.run(seconds: 1)
-        #expect(leader.lag?.obstacle == .fullDisk)
+        #expect(leader.lag?.problem == .fullDisk)
+        leader.health = []
+        leader.beginSnapshot()
+        leader.run(seconds: 1, writes: 5)
+        leader.endSnapshot()
+        leader.read()
+        leader.run(seconds: 1)
+        #expect(leader.lag?.step == .entries && leader.lag?.problem == nil)
+    }
+
+    @Test("a snapshot that the leader cannot make is not blamed on the follower")
+    func noSnapshot() {
+        let leader = LagBench()
+        leader.refuse(.wal(.missing))
+        leader.run(seconds: 31)
+        #expect(leader.lag?.problem == .failingSnapshots)
     }
 }

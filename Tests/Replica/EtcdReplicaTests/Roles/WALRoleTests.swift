@@ -201,12 +201,14 @@ struct WALRoleTests {
         let bench = try WALBench()
         let retention = bench.replica.status.retention
         fillSegments(bench, count: 8)
-        // Entry 3 is in segment 2.
+        // Entry 3 is in segment 2. A follower whose entry is gone keeps nothing, and harms no other.
+        bench.milliseconds += Limits.purgeMilliseconds
+        _ = bench.run([])
         for (needed, oldest, kept) in [(3, 2, 2), (4, 3, 1), (nil, 4, 0)]
             as [(LogIndex?, UInt64, Int)]
         {
-            retention.neededIndex = needed
-            bench.milliseconds += needed == 3 ? Limits.purgeMilliseconds : 1_000
+            retention.neededIndexes = needed.map { [8, $0, 0] } ?? []
+            bench.milliseconds += 1_000
             for _ in 0..<4 { _ = bench.run([]) }
             #expect(try bench.segments() == Array(oldest...8))
             #expect(retention.keptBytes == kept * 4_096)
@@ -219,7 +221,7 @@ struct WALRoleTests {
         let bench = try WALBench()
         let retention = bench.replica.status.retention
         fillSegments(bench, count: 8)
-        retention.neededIndex = 1
+        retention.neededIndexes = [1]
         retention.sharesDisk = sharesDisk
         let reserve = 2 * 4_096 + (sharesDisk ? bench.replica.v3.backend.sizeBytes : 0)
         _ = bench.run([])
@@ -236,7 +238,7 @@ struct WALRoleTests {
     func purgesFollowersForRoom() throws {
         let bench = try WALBench()
         fillSegments(bench, count: 8)
-        bench.replica.status.retention.neededIndex = 1
+        bench.replica.status.retention.neededIndexes = [1]
         bench.fill(leaving: 0)
         #expect(bench.run([append(9, bytes: 9_000, commit: 8)]) == ["persisted 9"])
         #expect(try bench.segments().first == 4)
