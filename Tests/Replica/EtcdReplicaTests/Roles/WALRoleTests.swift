@@ -201,7 +201,7 @@ struct WALRoleTests {
         let bench = try WALBench()
         let retention = bench.replica.status.retention
         fillSegments(bench, count: 8)
-        // Entry 3 is in segment 2. A follower whose entry is gone keeps nothing, and harms no other.
+        // Entry 3 is in segment 2. A follower whose entry is gone harms no other follower.
         bench.milliseconds += Limits.purgeMilliseconds
         _ = bench.run([])
         for (needed, oldest, kept) in [(3, 2, 2), (4, 3, 1), (nil, 4, 0)]
