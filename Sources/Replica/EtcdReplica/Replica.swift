@@ -149,32 +149,30 @@ package final class Replica: Sendable {
         sensors.snapshotTransfer = { [databases] in databases.transfer(to: $0) }
         let electionTicks = Int(
             configuration.electionMilliseconds / configuration.heartbeatMilliseconds)
+        let now = clock.now()
+        let settings = ConsensusRole.Settings(
+            localID: members.localID, tickMilliseconds: configuration.heartbeatMilliseconds,
+            electionTicks: electionTicks,
+            advancesFirstElection: configuration.initialElectionTickAdvance,
+            preVote: configuration.preVote,
+            firstReadContext: RequestIDs.first(member: members.localID, now: now.wall),
+            catchUpEntries: configuration.snapshotCatchUpEntries,
+            leaderPriority: configuration.leaderPriority,
+            changesLeaderProactively: configuration.changesLeaderProactively,
+            memoryBytes: configuration.memoryBytes)
         var raft = RaftConfiguration(
             id: members.localID, electionTicks: electionTicks, heartbeatTicks: 1)
         raft.preVote = configuration.preVote
         raft.maxUncommittedBytes = min(raft.maxUncommittedBytes, configuration.memoryBytes / 4)
-        raft.maxInflightBytes = min(Limits.inflightBytesMax, configuration.memoryBytes / 16)
+        raft.maxInflightBytes = settings.inflightBytesMax
         raft.maxMessageBytes = min(raft.maxMessageBytes, raft.maxInflightBytes)
         var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
             snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)
         if configuration.refusesSnapshots { node.refuseSnapshots() }
         node.recall(status.recalledTerm)
-        let now = clock.now()
         return ConsensusRole(
-            settings: ConsensusRole.Settings(
-                localID: members.localID,
-                tickMilliseconds: configuration.heartbeatMilliseconds,
-                electionTicks: electionTicks,
-                advancesFirstElection: configuration.initialElectionTickAdvance,
-                preVote: configuration.preVote,
-                firstReadContext: RequestIDs.first(
-                    member: members.localID, now: now.wall),
-                catchUpEntries: configuration.snapshotCatchUpEntries,
-                leaderPriority: configuration.leaderPriority,
-                changesLeaderProactively: configuration.changesLeaderProactively,
-                memoryBytes: configuration.memoryBytes),
-            sensors: sensors,
+            settings: settings, sensors: sensors,
             node: node, confState: start.snapshot.confState, status: status,
             metrics: metrics, logger: logger, now: now.monotonic)
     }

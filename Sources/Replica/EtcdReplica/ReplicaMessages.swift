@@ -110,8 +110,8 @@ package enum ConsensusOutput: Sendable {
     indirect case confState(ConfState)
     /// Read entries for a follower from the WAL, on a thread that may wait for the disk.
     indirect case readEntries(EntryRead)
-    /// Write nothing more into the corrupted WAL segment with this sequence number.
-    case leaveSegment(UInt64)
+    /// A read has met corruption in the WAL segment with this sequence number.
+    case corruptedSegment(UInt64)
     case snapshotWanted(MemberID)
     /// Reads that may be served once `index` is applied.
     case readConfirmed(index: LogIndex, ids: [UInt64])
@@ -177,6 +177,8 @@ package enum ApplyInput: Sendable {
     indirect case indexSaved(IndexSave.Outcome)
     /// A step of the scrub (the background check for corruption) is finished, after `nanoseconds`.
     indirect case scrubbed(ScrubPass, nanoseconds: UInt64)
+    /// A read has met corruption in the WAL, so the next pass of the scrub should begin now.
+    case scrubNow
     /// The fsyncs of a database commit are finished.
     case databaseSynced(CommitSync)
     /// Replace the v2 keys of all members by those of this member, which must be the leader.

@@ -17,12 +17,12 @@ import Testing
 @Suite("Entries from the WAL", .oneAtATime)
 struct EntrySourceTests {
     private func refusal(
-        of member: RunningMember, on disk: SimulatedDisk, after: LogIndex, comparesAbove: Int? = nil
+        of member: RunningMember, on disk: SimulatedDisk, after: LogIndex, marginBytes: Int? = nil
     ) -> EntryRead.Refusal? {
         let request = EntriesRequest(
             member: 2, after: after, through: member.replica.status.applied, bytesMax: 1)
         let read = EntryRead(
-            request: request, reader: WALEntryReader(), comparesAbove: comparesAbove)
+            request: request, reader: WALEntryReader(), marginBytes: marginBytes)
         let response = EntrySource(member.replica, files: disk).perform(read)
         if case .entriesRead(_, .failure(let refusal)) = response { return refusal }
         return nil
@@ -76,9 +76,9 @@ struct EntrySourceTests {
         // The database is not committed, so it stays small.
         try member.put(0..<200)
         let last = member.replica.status.applied
-        #expect(refusal(of: member, on: disk, after: 2, comparesAbove: 0) == .snapshotIsSmaller)
-        #expect(refusal(of: member, on: disk, after: 2, comparesAbove: 1 << 20) == nil)
+        #expect(refusal(of: member, on: disk, after: 2, marginBytes: 0) == .snapshotIsSmaller)
+        #expect(refusal(of: member, on: disk, after: 2, marginBytes: 1 << 20) == nil)
         #expect(refusal(of: member, on: disk, after: 2) == nil)
-        #expect(refusal(of: member, on: disk, after: last - 3, comparesAbove: 0) == nil)
+        #expect(refusal(of: member, on: disk, after: last - 3, marginBytes: 0) == nil)
     }
 }

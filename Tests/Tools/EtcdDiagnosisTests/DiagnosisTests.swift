@@ -77,6 +77,11 @@ private let faults: [Fault] = [
         $0.members[1].wait = MemberWait(.starting, situation: nil)
         $0.setCatchUp(step: "restore", problem: "none", received: nil)
     },
+    Fault("catching-up", .warning, "it is sent a snapshot") {
+        $0.setCatchUp(step: "snapshot", problem: "none", received: nil)
+        let stuck = "etcd_server_proposals_applied_total 5\netcd_server_proposals_committed_total 9"
+        $0.setMetrics(1, stuck, earlier: stuck)
+    },
     Fault("cannot-catch-up", .problem, "does not gain: it receives 2.0 MB/s, and clients write 3.0")
     {
         $0.members[1].status = nil

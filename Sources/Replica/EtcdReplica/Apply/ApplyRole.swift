@@ -296,6 +296,8 @@ package struct ApplyRole: Role {
         case .scrubbed(let pass, let nanoseconds):
             if hasFailed { return }
             scrubbing.take(pass, nanoseconds: nanoseconds, now.monotonic, &snapshots)
+        case .scrubNow:
+            scrubbing.restart()
         case .compactionHashed(let hash):
             compaction.finishHash(hash)
         case .databaseSynced(let sync):

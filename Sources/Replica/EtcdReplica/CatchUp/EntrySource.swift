@@ -23,9 +23,9 @@ package struct EntryRead: Sendable {
 
     package let request: EntriesRequest
     var reader: WALEntryReader
-    /// Set if the smaller of the two is to be sent: the entries that the follower lacks, or a
-    /// snapshot. Entries up to this size are sent in any case.
-    let comparesAbove: Int?
+    /// The follower gets a snapshot if that is smaller than the entries that it lacks, by more than
+    /// this; `nil` if the sizes do not matter.
+    let marginBytes: Int?
 }
 
 /// Performs `EntryRead`s. Thread-safe, and waits for the disk.
@@ -58,7 +58,7 @@ package struct EntrySource: Sendable {
         }
         if stored.entries.contains(where: isClosed) { return .failure(.closed) }
         let snapshotBytes = replica.v3.backend.sizeBytes + replica.v2State.savedBytes
-        if let small = read.comparesAbove, read.reader.remainingBytes > max(small, snapshotBytes) {
+        if let margin = read.marginBytes, read.reader.remainingBytes > snapshotBytes + margin {
             return .failure(.snapshotIsSmaller)
         }
         return .success(stored)

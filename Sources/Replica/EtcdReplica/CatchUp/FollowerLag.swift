@@ -28,7 +28,7 @@ package struct FollowerLag: Sendable, Equatable {
             case .slow: "its link or its disk is slower than the writes of the clients"
             case .stalled: "it neither stores nor applies entries"
             case .fullDisk: "its disk is full"
-            case .failingSnapshots: "the leader cannot make or send its snapshot"
+            case .failingSnapshots: "its snapshot cannot be made, sent or stored"
             case .leaderDisk: "the leader's disk has no room for the WAL segments that it needs"
             }
         }

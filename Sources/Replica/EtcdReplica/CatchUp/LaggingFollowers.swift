@@ -16,8 +16,12 @@ struct LaggingFollowers {
         var goal: LogIndex
         /// Until when the WAL keeps its entries.
         var keptUntil: Instant
-        /// It gets entries after this index or a later one without another decision.
+        /// Set once it has been given entries or a snapshot: it continues with entries after this
+        /// index or a later one.
         var takesEntriesAfter: LogIndex?
+        /// By how much the entries that it lacks must then outgrow a snapshot before it gets one.
+        /// `nil` until its first read, and until its first read after a restore.
+        var marginBytes: Int?
         /// Why it gets a snapshot; `nil` if it does not, or if that snapshot has arrived.
         var refusal: EntryRead.Refusal?
         var isReceivingSnapshot = false
@@ -98,17 +102,18 @@ struct LaggingFollowers {
         }
         let place = track(progress.id, commit: node.commit, now)
         followers[place].goal = node.commit
-        // A decision stands until the follower has caught up. Otherwise the entries that are
-        // written during a snapshot could be the reason for the next one.
         let isDecided = followers[place].takesEntriesAfter.map { $0 <= request.after } ?? false
-        // A follower that is merely late gets entries, because a snapshot would end its v2 watches
-        // and its tokens.
         let hasReturned = !isDecided && (progress.match == 0 || absent.contains(progress.id))
         if hasReturned { followers[place].isReported = true }
-        let compares = hasReturned && settings.catchUpEntries == nil
+        var margin = followers[place].marginBytes
+        if !isDecided {
+            // A follower that is merely late gets a wider margin, because a snapshot ends its v2
+            // watches and its tokens.
+            margin = hasReturned ? settings.logCacheBytes : settings.inflightBytesMax
+            if settings.catchUpEntries != nil { margin = nil }
+        }
         let read = EntryRead(
-            request: request, reader: readers[progress.id] ?? WALEntryReader(),
-            comparesAbove: compares ? settings.logCacheBytes : nil)
+            request: request, reader: readers[progress.id] ?? WALEntryReader(), marginBytes: margin)
         let entriesMax = Int(clamping: settings.catchUpEntries ?? .max)
         if request.after == 0 {
             finish(read, .failure(.emptyLog), of: &node, &outputs)
@@ -138,27 +143,32 @@ struct LaggingFollowers {
         switch result {
         case .success:
             followers[place].takesEntriesAfter = 0
+            // What was written during one snapshot must not be the reason for the next. So only a
+            // follower that loses much ground from here on gets another one.
+            followers[place].marginBytes =
+                followers[place].marginBytes
+                ?? 2 * read.reader.remainingBytes + settings.inflightBytesMax
             followers[place].refusal = nil
             followers[place].failedSnapshots = 0
             followers[place].hasMetShortage = false
         case .failure(let refusal):
-            // A read begins at the head of a segment, so the entries after the snapshot could not
-            // be read from this one either.
-            if case .wal(.corrupted(let segment, _)) = refusal {
-                outputs.append(.leaveSegment(segment))
-            }
-            note(refusal, at: place)
+            note(refusal, at: place, &outputs)
         }
     }
 
-    /// Logs why a follower gets a snapshot, once for all attempts to send it.
-    private mutating func note(_ refusal: EntryRead.Refusal, at place: Int) {
+    /// Handles the reason why a follower gets a snapshot, once for all attempts to send it.
+    private mutating func note(
+        _ refusal: EntryRead.Refusal, at place: Int, _ outputs: inout [ConsensusOutput]
+    ) {
         followers[place].isReported = true
         if refusal == .wal(.missing), followers[place].shortages < status.retention.shortages.total
         {
             followers[place].hasMetShortage = true
         }
         guard exchange(&followers[place].refusal, with: refusal) != refusal else { return }
+        if case .wal(.corrupted(let segment, _)) = refusal {
+            outputs.append(.corruptedSegment(segment))
+        }
         logger.log(
             level: refusal.isFault ? .warning : .info, "follower needs a snapshot",
             metadata: ["remote-peer-id": "\(followers[place].id)", "reason": "\(refusal.reason)"])
@@ -167,6 +177,7 @@ struct LaggingFollowers {
     mutating func snapshotBegan(to id: MemberID, at index: LogIndex) {
         guard let place = followers.firstIndex(where: { $0.id == id }) else { return }
         followers[place].takesEntriesAfter = index
+        followers[place].marginBytes = nil
         followers[place].isReceivingSnapshot = true
         followers[place].shortages = status.retention.shortages.total
     }
@@ -176,7 +187,8 @@ struct LaggingFollowers {
             exchange(&followers[place].isReceivingSnapshot, with: false)
         else { return }
         followers[place].failedSnapshots = succeeded ? 0 : followers[place].failedSnapshots + 1
-        if succeeded { followers[place].refusal = nil }
+        // The bytes of a failed transfer are no progress.
+        if succeeded { followers[place].refusal = nil } else { followers[place].trend.skipPeriod() }
     }
 
     // MARK: progress
@@ -197,10 +209,10 @@ struct LaggingFollowers {
             else { return nil }
             var follower = follower
             // The entry before the first missing one is needed for its term.
-            let last = progress.state == .replicate ? progress.match : progress.next - 1
+            var last = progress.state == .replicate ? progress.match : progress.next - 1
+            if follower.refusal != nil, !follower.isReceivingSnapshot { last = raft.applied }
             let lag = measure(&follower, progress, at: last, raft, health(follower.id), now)
-            let awaitsSnapshot = follower.refusal != nil && !follower.isReceivingSnapshot
-            if now < follower.keptUntil { needed.append(awaitsSnapshot ? raft.applied : last) }
+            if now < follower.keptUntil { needed.append(last) }
             if let lag { lags.append(lag) }
             return follower
         }
@@ -219,6 +231,7 @@ struct LaggingFollowers {
             // Even if its snapshot has come from an earlier leader, it must not get another one.
             let place = track(progress.id, commit: raft.commit, now)
             followers[place].takesEntriesAfter = followers[place].takesEntriesAfter ?? 0
+            followers[place].marginBytes = nil
         } else if progress.next < raft.firstIndex {
             _ = track(progress.id, commit: raft.commit, now)
         } else if progress.state == .replicate {
@@ -256,7 +269,7 @@ struct LaggingFollowers {
     ) -> FollowerLag? {
         let transfer = sensors.snapshotTransfer(follower.id)
         var lag = FollowerLag(
-            member: follower.id, step: progress.needsSnapshot ? .snapshot : .entries,
+            member: follower.id, step: follower.refusal == nil ? .entries : .snapshot,
             entries: max(0, raft.commit - last))
         if progress.state == .snapshot && transfer.isComplete
             || health.contains(.restoring) && !health.contains(.stalled)

@@ -39,9 +39,10 @@ extension ConsensusRole {
         /// The value of `--proactive-leader-changes`. If false, the leader changes only in the
         /// cases in which it would change with etcd.
         package var changesLeaderProactively: Bool
-        /// `Limits.backlogBytesMax` and `Limits.logCacheBytes`, or less with little memory.
+        /// The `Limits` of the same names, or less with little memory.
         let backlogBytesMax: Int
         let logCacheBytes: Int
+        let inflightBytesMax: Int
 
         var electionMilliseconds: UInt64 { tickMilliseconds * UInt64(electionTicks) }
 
@@ -63,6 +64,7 @@ extension ConsensusRole {
             self.changesLeaderProactively = changesLeaderProactively
             backlogBytesMax = min(Limits.backlogBytesMax, memoryBytes / 8)
             logCacheBytes = min(Limits.logCacheBytes, memoryBytes / 16)
+            inflightBytesMax = min(Limits.inflightBytesMax, memoryBytes / 16)
         }
     }
 }

@@ -69,6 +69,7 @@ struct Scrubbing {
     private var healing: WALHealing?
     /// Whether a Raft entry must still be proposed, so that a new snapshot file can be saved.
     private var needsEntry = false
+    private var mustRestart = false
 
     init(of v3State: V3State, status: ReplicaStatus, clock: any Clock, logger: Logger, now: Instant)
     {
@@ -83,10 +84,14 @@ struct Scrubbing {
         min(v3State.settings.scrubMilliseconds, Self.firstPassMilliseconds)
     }
 
+    /// Begins a new pass with the next step, unless the scrub is off. A pass begins with the WAL.
+    mutating func restart() { mustRestart = true }
+
     /// Begins the next step if one is due. The apply role calls this ten times a second, which
     /// limits the reads to about 10 MB/s.
     mutating func check(_ now: Instant, _ outputs: inout [ApplyOutput]) {
-        guard let due = nextStep, now >= due else { return }
+        guard let due = nextStep, now >= due || mustRestart else { return }
+        if exchange(&mustRestart, with: false) { pass = nil }
         nextStep = nil
         let before = pass.take() ?? ScrubPass(log: status.durableWAL.map { WALScrub($0) })
         let views = v3State.views

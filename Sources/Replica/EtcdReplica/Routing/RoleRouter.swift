@@ -83,7 +83,10 @@ package final class RoleRouter: Sendable {
                 listeners.walReads.submit { [consensus, entries] in
                     consensus.postReserved(entries.perform(read))
                 }
-            case .leaveSegment(let sequence): log.postReserved(.leaveSegment(sequence))
+            case .corruptedSegment(let sequence):
+                // A read begins at the head of a segment, so later entries need a new one.
+                log.postReserved(.leaveSegment(sequence))
+                apply.postReserved(.scrubNow)
             case .snapshotWanted(let peer): apply.postReserved(.snapshotWanted(peer))
             case .readConfirmed(let index, let ids) where index <= status.applied:
                 releaseReads(ids)

@@ -1,6 +1,7 @@
 //  Rules about the connections between members, and about members that stop applying entries.
 
 import EtcdProto
+import EtcdReplica
 
 extension Diagnosis {
     /// Reports pairs of running members that were not connected at either reading of the metrics.
@@ -78,14 +79,16 @@ extension Diagnosis {
     }
 
     /// Reports members that applied no entry between the two readings of the metrics, although
-    /// committed entries were already waiting at the first reading.
+    /// committed entries were already waiting at the first reading. A member that waits for its
+    /// snapshot cannot apply any.
     static let stalled: Rule = { measured in
         let applied = "etcd_server_proposals_applied_total"
         let committed = "etcd_server_proposals_committed_total"
         let due = measured.members.compactMap { $0.metrics?.earlier[committed] }.max() ?? 0
         return measured.members.compactMap { member in
             guard let metrics = member.metrics, let index = metrics.latest[applied], index < due,
-                metrics.earlier[applied] == index
+                metrics.earlier[applied] == index,
+                measured.lag(of: member)?.lag.step ?? .entries == .entries
             else { return nil }
             return Finding(
                 .problem, "stalled", "\(member.title) does not apply writes",

@@ -8,9 +8,9 @@ typealias Rule = @Sendable (Measurements) -> [Finding]
 enum Diagnosis {
     static let rules: [Rule] = [
         copies, otherClusters, splitMembership, foreignPeers, waits, unreachable, membersDown,
-        leaderMissing, missingFiles, diskSpace, unhealthy, failedReads, failedCommits,
+        leaderMissing, missingFiles, diskSpace, catchingUp, unhealthy, failedReads, failedCommits,
         localAdvertisements,
-        catchingUp, forcedCluster, leaderChanges, evenVoters,
+        forcedCluster, leaderChanges, evenVoters,
         unstarted, learners, lag, alarms, contents, fileErrors, fullDatabase, history, freePages,
         slowDisk, clocks, peerPort, certificates, versions, downgrade, polling, watches, leases,
         failedProposals, slowRequests, brokenLinks, failingHandshakes, slowLinks, stalled,

@@ -86,6 +86,19 @@ struct OwnRepairTests {
         #expect(member.keyCount == 41 && member.replica.status.takeHealedWAL() == nil)
     }
 
+    @Test("a WAL in which a read for a follower has met corruption is repaired at once")
+    func healingAfterRead() throws {
+        let disk = SimulatedDisk()
+        let member = try RunningMember(on: disk, scrubMilliseconds: 3_600_000)
+        try member.put(0..<40)
+        disk.flip("value-0-", in: disk.segments)
+        member.run(milliseconds: 3_000)
+        #expect(member.replica.status.takeHealedWAL() == nil)
+        member.router.route([ConsensusOutput.corruptedSegment(0)])
+        member.run(milliseconds: 3_000)
+        #expect(member.replica.status.takeHealedWAL()?.segment == 0)
+    }
+
     // etcd serves the changed value, and panics without its database.
     @Test(
         "a corrupted or missing database is rebuilt from a complete WAL", arguments: [false, true])

@@ -25,7 +25,7 @@ final class RunningMember {
     private let disk: SimulatedDisk
     private let clock = ManualClock()
     private let mailboxes = RoleMailboxes()
-    private let router: RoleRouter
+    let router: RoleRouter
     private let replies = RecordingReplyPort()
     private var consensus: ConsensusRole
     private var apply: ApplyRole

@@ -23,10 +23,12 @@ private final class LagBench {
     private var (match, sent) = (LogIndex(5), LogIndex(5))
 
     /// - Parameter returns: whether member 3 has been unreachable.
-    init(catchUpEntries: UInt64? = nil, returns: Bool = true) {
-        bench = ConsensusBench(catchUpEntries: catchUpEntries, memoryBytes: 15)
+    init(catchUpEntries: UInt64? = nil, returns: Bool = true, memoryBytes: Int = 15) {
+        bench = ConsensusBench(catchUpEntries: catchUpEntries, memoryBytes: memoryBytes)
         bench.lead()
-        while bench.lastIndex < 20 { bench.write() }
+        while bench.lastIndex < 20 {
+            bench.write(.normal(Bytes([UInt8](repeating: 7, count: memoryBytes / 256))))
+        }
         bench.tick()
         if returns { bench.settle([.peerUnreachable(3)]) }
         take(bench.receive(Message(.appendResponse, from: 3, index: 5)))
@@ -100,13 +102,22 @@ private final class LagBench {
 struct LaggingFollowersTests {
     // MARK: entries or a snapshot
 
-    @Test("the sizes are compared once, when a follower returns")
-    func comparesOnce() {
+    @Test("a follower that returns, or that loses much ground, may get a smaller snapshot")
+    func margins() {
+        let memoryBytes = 64 << 20
+        for (returns, margin) in [(true, Limits.logCacheBytes), (false, memoryBytes / 16)] {
+            let late = LagBench(catchUpEntries: nil, returns: returns, memoryBytes: memoryBytes)
+            #expect(late.reads.map(\.marginBytes) == [margin])
+            late.read()
+            #expect(late.reads.map(\.marginBytes) == [memoryBytes / 16])
+            late.refuse(.snapshotIsSmaller)
+            #expect(late.snapshotsWanted == 1)
+        }
+    }
+
+    @Test("a follower that has caught up holds nothing")
+    func catchesUp() {
         let leader = LagBench()
-        #expect(leader.reads.map { $0.comparesAbove != nil } == [true])
-        #expect(LagBench(returns: false).reads.map(\.comparesAbove) == [nil])
-        leader.read()
-        #expect(leader.reads.map { $0.comparesAbove != nil } == [false])
         leader.run(seconds: 2, speed: 20)
         #expect(leader.snapshotsWanted == 0 && leader.lag == nil && leader.needed == nil)
         #expect(leader.bench.log.count(containing: "follower has caught up") == 1)
@@ -116,7 +127,7 @@ struct LaggingFollowersTests {
     func catchUpEntries(number: UInt64) {
         let leader = LagBench(catchUpEntries: number)
         #expect(leader.snapshotsWanted == (number < 15 ? 1 : 0))
-        #expect(leader.reads.map(\.comparesAbove) == (number < 15 ? [] : [nil]))
+        #expect(leader.reads.map(\.marginBytes) == (number < 15 ? [] : [nil]))
     }
 
     @Test(
@@ -132,7 +143,7 @@ struct LaggingFollowersTests {
         leader.endSnapshot()
         leader.run(seconds: 70, writes: 1)
         #expect(leader.needed == snapshot && leader.lag?.step == .restore)
-        #expect(leader.lag?.entries == 140 && leader.reads.map(\.comparesAbove) == [nil])
+        #expect(leader.lag?.entries == 140 && leader.reads.map(\.marginBytes) == [nil])
         leader.health = []
         leader.run(seconds: 100, writes: 1, speed: 2)
         #expect(leader.needed ?? 0 > snapshot + 190 && leader.lag?.problem == nil)
@@ -154,7 +165,7 @@ struct LaggingFollowersTests {
     func corrupted() {
         let leader = LagBench()
         let outputs = leader.refuse(.wal(.corrupted(segment: 4, reason: "a flipped bit")))
-        #expect(outputs.contains { if case .leaveSegment(4) = $0 { true } else { false } })
+        #expect(outputs.contains { if case .corruptedSegment(4) = $0 { true } else { false } })
         let logged = leader.bench.log.fields(of: "follower needs a snapshot")
         #expect(leader.snapshotsWanted == 1 && logged.map { $0["reason"] } == ["a flipped bit"])
     }
@@ -260,6 +271,9 @@ struct LaggingFollowersTests {
             leader.run(seconds: 1)
             #expect(leader.lag?.problem == problem && leader.needed == 20)
         }
+        leader.bench.databases.noteSent(1 << 20, to: 3, isComplete: false)
+        leader.run(seconds: 15)
+        #expect(leader.lag?.step == .snapshot && leader.lag?.rates == nil)
         #expect(leader.bench.log.count(containing: "follower needs a snapshot") == 1)
         leader.refuse(.wal(.missing))
         leader.beginSnapshot()
