@@ -19,6 +19,11 @@ package struct DurableWAL: Sendable {
     let snapshotDirectory: String
     let snapshot: String?
 
+    /// About how many bytes have ever been written. Only the difference of two values is of use.
+    package var writtenBytes: Int {
+        Int(truncatingIfNeeded: end.segment) &* segmentBytes &+ end.offset
+    }
+
     package init(_ wal: WAL, _ snapshotter: Snapshotter) {
         directory = wal.directory.path
         segmentBytes = wal.segmentBytes

@@ -22,7 +22,7 @@ struct EntrySourceTests {
         let request = EntriesRequest(
             member: 2, after: after, through: member.replica.status.applied, bytesMax: 1)
         let read = EntryRead(
-            request: request, reader: WALEntryReader(), marginBytes: marginBytes)
+            request: request, reader: WALEntryReader(), limit: marginBytes.map { (1, $0) })
         let response = EntrySource(member.replica, files: disk).perform(read)
         if case .entriesRead(_, .failure(let refusal)) = response { return refusal }
         return nil

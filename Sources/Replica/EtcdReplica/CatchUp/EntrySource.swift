@@ -21,11 +21,13 @@ package struct EntryRead: Sendable {
         case tooManyEntries
     }
 
+    /// A multiple of the size of a snapshot, plus a number of bytes.
+    typealias SizeLimit = (snapshots: Int, plusBytes: Int)
+
     package let request: EntriesRequest
     var reader: WALEntryReader
-    /// The follower gets a snapshot if that is smaller than the entries that it lacks, by more than
-    /// this; `nil` if the sizes do not matter.
-    let marginBytes: Int?
+    /// The follower gets a snapshot if it lacks more of the WAL; `nil` if the size does not matter.
+    let limit: SizeLimit?
 }
 
 /// Performs `EntryRead`s. Thread-safe, and waits for the disk.
@@ -58,7 +60,9 @@ package struct EntrySource: Sendable {
         }
         if stored.entries.contains(where: isClosed) { return .failure(.closed) }
         let snapshotBytes = replica.v3.backend.sizeBytes + replica.v2State.savedBytes
-        if let margin = read.marginBytes, read.reader.remainingBytes > snapshotBytes + margin {
+        if let limit = read.limit,
+            read.reader.remainingBytes > limit.snapshots * snapshotBytes + limit.plusBytes
+        {
             return .failure(.snapshotIsSmaller)
         }
         return .success(stored)

@@ -19,9 +19,8 @@ struct LaggingFollowers {
         /// Set once it has been given entries or a snapshot: it continues with entries after this
         /// index or a later one.
         var takesEntriesAfter: LogIndex?
-        /// By how much the entries that it lacks must then outgrow a snapshot before it gets one.
-        /// `nil` until its first read, and until its first read after a restore.
-        var marginBytes: Int?
+        /// By how much the WAL has grown during its restores.
+        var restoreBytes = 0
         /// Why it gets a snapshot; `nil` if it does not, or if that snapshot has arrived.
         var refusal: EntryRead.Refusal?
         var isReceivingSnapshot = false
@@ -54,6 +53,8 @@ struct LaggingFollowers {
     private var readers: [MemberID: WALEntryReader] = [:]
     /// The members that have been unreachable, and have got no entries from memory since.
     private var absent: Set<MemberID> = []
+    /// The position of the WAL's end at the last tick, in bytes.
+    private var walBytes = 0
     private var closedIndex = LogIndex(0)
 
     init(
@@ -105,21 +106,24 @@ struct LaggingFollowers {
         let isDecided = followers[place].takesEntriesAfter.map { $0 <= request.after } ?? false
         let hasReturned = !isDecided && (progress.match == 0 || absent.contains(progress.id))
         if hasReturned { followers[place].isReported = true }
-        var margin = followers[place].marginBytes
-        if !isDecided {
-            // A follower that is merely late gets a wider margin, because a snapshot ends its v2
-            // watches and its tokens.
-            margin = hasReturned ? settings.logCacheBytes : settings.inflightBytesMax
-            if settings.catchUpEntries != nil { margin = nil }
+        let lacksTooMany = settings.catchUpEntries.map { request.through - request.after > $0 }
+        var limit: EntryRead.SizeLimit?
+        if isDecided, lacksTooMany != false {
+            // What is written during one snapshot must not be the reason for the next. Over a link
+            // that is faster than the writes, that is less than a snapshot, plus the WAL's framing.
+            let restoreBytes = followers[place].restoreBytes
+            limit = (snapshots: 3, plusBytes: settings.inflightBytesMax + 2 * restoreBytes)
+        } else if lacksTooMany == nil {
+            // A follower that is merely late would lose its v2 watches and tokens by a snapshot.
+            limit = (1, hasReturned ? settings.logCacheBytes : settings.inflightBytesMax)
         }
         let read = EntryRead(
-            request: request, reader: readers[progress.id] ?? WALEntryReader(), marginBytes: margin)
-        let entriesMax = Int(clamping: settings.catchUpEntries ?? .max)
+            request: request, reader: readers[progress.id] ?? WALEntryReader(), limit: limit)
         if request.after == 0 {
             finish(read, .failure(.emptyLog), of: &node, &outputs)
         } else if request.after < closedIndex {
             finish(read, .failure(.closed), of: &node, &outputs)
-        } else if !isDecided, request.through - request.after > entriesMax {
+        } else if !isDecided, lacksTooMany == true {
             finish(read, .failure(.tooManyEntries), of: &node, &outputs)
         } else {
             outputs.append(.readEntries(read))
@@ -143,11 +147,6 @@ struct LaggingFollowers {
         switch result {
         case .success:
             followers[place].takesEntriesAfter = 0
-            // What was written during one snapshot must not be the reason for the next. So only a
-            // follower that loses much ground from here on gets another one.
-            followers[place].marginBytes =
-                followers[place].marginBytes
-                ?? 2 * read.reader.remainingBytes + settings.inflightBytesMax
             followers[place].refusal = nil
             followers[place].failedSnapshots = 0
             followers[place].hasMetShortage = false
@@ -177,7 +176,6 @@ struct LaggingFollowers {
     mutating func snapshotBegan(to id: MemberID, at index: LogIndex) {
         guard let place = followers.firstIndex(where: { $0.id == id }) else { return }
         followers[place].takesEntriesAfter = index
-        followers[place].marginBytes = nil
         followers[place].isReceivingSnapshot = true
         followers[place].shortages = status.retention.shortages.total
     }
@@ -200,6 +198,7 @@ struct LaggingFollowers {
         for progress in raft.progress where progress.id != raft.id {
             observe(progress, raft, health(progress.id), now)
         }
+        let earlierBytes = exchange(&walBytes, with: status.durableWAL?.writtenBytes ?? 0)
         if followers.isEmpty { return }
         var needed: [LogIndex] = []
         var lags: [FollowerLag] = []
@@ -208,6 +207,9 @@ struct LaggingFollowers {
                 !isOver(follower, progress, raft, health(follower.id))
             else { return nil }
             var follower = follower
+            if isRestoring(progress, health(follower.id)) {
+                follower.restoreBytes += max(0, walBytes &- earlierBytes)
+            }
             // The entry before the first missing one is needed for its term.
             var last = progress.state == .replicate ? progress.match : progress.next - 1
             if follower.refusal != nil, !follower.isReceivingSnapshot { last = raft.applied }
@@ -231,12 +233,17 @@ struct LaggingFollowers {
             // Even if its snapshot has come from an earlier leader, it must not get another one.
             let place = track(progress.id, commit: raft.commit, now)
             followers[place].takesEntriesAfter = followers[place].takesEntriesAfter ?? 0
-            followers[place].marginBytes = nil
         } else if progress.next < raft.firstIndex {
             _ = track(progress.id, commit: raft.commit, now)
         } else if progress.state == .replicate {
             absent.remove(progress.id)
         }
+    }
+
+    /// Returns whether the member checks a snapshot that has arrived, or restores it.
+    private func isRestoring(_ progress: MemberProgress, _ health: MemberHealth) -> Bool {
+        health.contains(.restoring)
+            || progress.state == .snapshot && sensors.snapshotTransfer(progress.id).isComplete
     }
 
     private func isUnreachable(_ progress: MemberProgress) -> Bool {
@@ -271,11 +278,7 @@ struct LaggingFollowers {
         var lag = FollowerLag(
             member: follower.id, step: follower.refusal == nil ? .entries : .snapshot,
             entries: max(0, raft.commit - last))
-        if progress.state == .snapshot && transfer.isComplete
-            || health.contains(.restoring) && !health.contains(.stalled)
-        {
-            lag.step = .restore
-        }
+        if isRestoring(progress, health), !health.contains(.stalled) { lag.step = .restore }
         // In these cases it takes few entries, which says nothing about its speed.
         if lag.step == .restore || isUnreachable(progress) { follower.trend.skipPeriod() }
         let endsPeriod = follower.trend.take(

@@ -37,6 +37,8 @@ private final class LagBench {
     var needed: LogIndex? { bench.status.retention.neededIndexes.first }
     var lag: FollowerLag? { bench.status.followerLags.first }
 
+    var limits: [[Int]] { reads.map { $0.limit.map { [$0.snapshots, $0.plusBytes] } ?? [] } }
+
     private func take(_ outputs: [ConsensusOutput]) {
         reads += outputs.reads
         snapshotsWanted += outputs.snapshotsWanted.count
@@ -107,9 +109,9 @@ struct LaggingFollowersTests {
         let memoryBytes = 64 << 20
         for (returns, margin) in [(true, Limits.logCacheBytes), (false, memoryBytes / 16)] {
             let late = LagBench(catchUpEntries: nil, returns: returns, memoryBytes: memoryBytes)
-            #expect(late.reads.map(\.marginBytes) == [margin])
+            #expect(late.limits == [[1, margin]])
             late.read()
-            #expect(late.reads.map(\.marginBytes) == [memoryBytes / 16])
+            #expect(late.limits == [[3, memoryBytes / 16]])
             late.refuse(.snapshotIsSmaller)
             #expect(late.snapshotsWanted == 1)
         }
@@ -127,7 +129,9 @@ struct LaggingFollowersTests {
     func catchUpEntries(number: UInt64) {
         let leader = LagBench(catchUpEntries: number)
         #expect(leader.snapshotsWanted == (number < 15 ? 1 : 0))
-        #expect(leader.reads.map(\.marginBytes) == (number < 15 ? [] : [nil]))
+        #expect(leader.limits == (number < 15 ? [] : [[]]))
+        leader.read()
+        #expect(leader.limits.joined().isEmpty)
     }
 
     @Test(
@@ -143,7 +147,7 @@ struct LaggingFollowersTests {
         leader.endSnapshot()
         leader.run(seconds: 70, writes: 1)
         #expect(leader.needed == snapshot && leader.lag?.step == .restore)
-        #expect(leader.lag?.entries == 140 && leader.reads.map(\.marginBytes) == [nil])
+        #expect(leader.lag?.entries == 140 && leader.reads.map(\.limit?.snapshots) == [3])
         leader.health = []
         leader.run(seconds: 100, writes: 1, speed: 2)
         #expect(leader.needed ?? 0 > snapshot + 190 && leader.lag?.problem == nil)
