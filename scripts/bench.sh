@@ -7,6 +7,7 @@
 #        scripts/bench.sh fleet                            30 000 clients, and their reconnect storms
 #        scripts/bench.sh overload [ROW]...                many clients on members with 512 MiB each
 #        scripts/bench.sh catchup [ROW]...                 a member catches up over a slow link
+#        scripts/bench.sh v2 [throughput|pauses|ROW]...    the v2 API, beside Debian's etcd 3.4
 #        scripts/bench.sh archive                          puts with an archive, and its replay
 #        scripts/bench.sh chart                            draws the chart of the README
 #        scripts/bench.sh cores [ROW]...                   one member on 1, 2, 4 ... cores
@@ -17,7 +18,7 @@ scripts/install.sh iproute2 libssl-dev openssl strace
 # The newest etcd available; without any of these, that of the Python environment.
 export ETCD_V3_REFERENCE=${ETCD_V3_REFERENCE:-${ETCD_REFERENCE_3_7:-${ETCD_REFERENCE_3_6:-}}}
 ETCD_SWIFT_BINARY=${ETCD_SWIFT_BINARY:-$(scripts/build.sh)}
-if [ -z "${LOAD_GENERATOR:-}" ] && [ "${1:-}" != overload ] && [ "${1:-}" != catchup ]; then
+if [ -z "${LOAD_GENERATOR:-}" ] && [[ ! ${1:-} =~ ^(overload|catchup|v2)$ ]]; then
     ETCD_SWIFT_BENCH=1 scripts/swift.sh build -c release --product load-generator >&2
     LOAD_GENERATOR=$PWD/.build/release/load-generator
 fi
@@ -26,6 +27,10 @@ venv=$(scripts/venv.sh)
 case ${1:-} in
 large | scale | sizes | space | hostile | store | cold | fleet | archive | chart) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" ;;
 cores | overload | catchup) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" "${@:2}" ;;
+v2)
+    scripts/install.sh wrk
+    exec "$venv/bin/python" Tests/Benchmarks/v2bench.py "${@:2}"
+    ;;
 etcd-tool) exec "$venv/bin/python" Tests/Benchmarks/v3tool.py "${@:2}" ;;
 esac
 loads=() disks=() services=
