@@ -160,7 +160,10 @@ struct Core: ~Copyable {
 
     private mutating func tickLeader() {
         heartbeatElapsed += 1
-        for member in tracker.members.indices { tracker.members[member].silentTicks += 1 }
+        for member in tracker.members.indices {
+            tracker.members[member].silentTicks += 1
+            continueReplacement(member)
+        }
         electionElapsed += 1
         if electionElapsed >= settings.electionTicks {
             electionElapsed = 0

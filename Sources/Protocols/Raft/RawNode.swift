@@ -154,6 +154,13 @@ package struct RawNode: ~Copyable {
         core.provideSnapshot(snapshot, to: member)
     }
 
+    /// Makes a member take a snapshot, although it lacks no entries. Returns false if the others
+    /// are no quorum without it, or if it is not replicating. The attempt ends without a snapshot
+    /// if no entry is applied within an election timeout.
+    package mutating func replaceState(of member: MemberID) -> Bool {
+        core.replaceState(of: member)
+    }
+
     /// Reports that the `Ready` with this number and all earlier ones are durable. Own votes and
     /// acknowledgements in them count from now on.
     package mutating func persisted(_ number: UInt64) {
