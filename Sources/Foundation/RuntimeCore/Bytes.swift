@@ -132,12 +132,14 @@ extension [UInt8] {
     /// Appends a number in decimal, with leading zeros up to `width` digits.
     @inlinable
     package mutating func appendDecimal(_ number: UInt64, width: Int = 1) {
-        let start = count
-        var rest = number
-        while rest != 0 || count - start < width {
-            append(UInt8(ascii: "0") + UInt8(truncatingIfNeeded: rest % 10))
-            rest /= 10
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: Swift.max(width, 20)) { digits in
+            var (rest, start) = (number, digits.count)
+            while rest != 0 || digits.count - start < width {
+                start -= 1
+                digits[start] = UInt8(ascii: "0") + UInt8(truncatingIfNeeded: rest % 10)
+                rest /= 10
+            }
+            append(contentsOf: UnsafeBufferPointer(rebasing: digits[start...]))
         }
-        self[start...].reverse()
     }
 }

@@ -100,11 +100,19 @@ extension CivilDate {
             bytes.append(UInt8(ascii: mark))
         }
         append(year, width: 4, "-")
-        append(month, "-")
-        append(day, "T")
-        append(hour, ":")
-        append(minute, ":")
-        append(second, ".")
+        let start = bytes.count
+        bytes.append(contentsOf: "00-00T00:00:00.".utf8)
+        bytes.withUnsafeMutableBufferPointer { text in
+            func set(_ field: Int, to value: Int) {
+                text[start + 3 * field] += UInt8(value / 10)
+                text[start + 3 * field + 1] += UInt8(value % 10)
+            }
+            set(0, to: month)
+            set(1, to: day)
+            set(2, to: hour)
+            set(3, to: minute)
+            set(4, to: second)
+        }
         bytes.appendDecimal(UInt64(nanosecond), width: 9)
         if let decimals {
             bytes.removeLast(9 - decimals)

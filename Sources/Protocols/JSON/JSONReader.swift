@@ -20,14 +20,26 @@ package struct JSONReader {
     /// The maximum depth of skipped values and of a `JSONValue`, whose users are recursive.
     static let depthMax = 200
 
-    private let input: Bytes
+    /// The part of the document that is in memory. It begins before the last token.
+    private var input: Bytes
+    private let more: (() -> Bytes?)?
+    /// The length of the document before `input`.
+    private var dropped = 0
     private var scanner = JSONScanner()
-    /// The offset of the first byte of the last token.
+    /// The offset in `input` of the first byte of the last token.
     private(set) var tokenStart = 0
-    /// The offset of the first byte after the last token.
+    /// The offset in `input` of the first byte after the last token.
     package private(set) var position = 0
 
-    package init(_ input: Bytes) { self.input = input }
+    /// - Parameter more: returns the next part of a document that continues after `input`; `nil` at
+    ///   its end.
+    package init(_ input: Bytes, more: (() -> Bytes?)? = nil) {
+        self.input = input
+        self.more = more
+    }
+
+    /// The offset in the document of the first byte after the last token.
+    package var offset: Int { dropped + position }
 
     /// Returns the next token. The end of the input is an error, too.
     package mutating func next() throws(JSONError) -> Token {
@@ -65,17 +77,33 @@ package struct JSONReader {
 
     /// Checks that nothing but whitespace follows the last token.
     package mutating func end() throws(JSONError) {
-        while position < input.count, JSONScanner.isSpace(input[position]) { position += 1 }
-        if position < input.count { throw error(.trailingText) }
+        while hasByte(), JSONScanner.isSpace(input[position]) { position += 1 }
+        if hasByte() { throw error(.trailingText) }
     }
 
-    func error(_ kind: JSONError.Kind) -> JSONError { JSONError(offset: position, kind: kind) }
+    func error(_ kind: JSONError.Kind) -> JSONError { JSONError(offset: offset, kind: kind) }
+
+    /// Returns whether the document has a byte at `position`.
+    private mutating func hasByte() -> Bool { position < input.count || readMore() }
+
+    /// Replaces what precedes the current token by the next part of the document.
+    private mutating func readMore() -> Bool {
+        guard let part = more?() else { return false }
+        // A token of many parts grows in place.
+        var text = exchange(&input, with: .empty).dropFirst(tokenStart).array
+        text.append(contentsOf: part)
+        input = Bytes(text)
+        dropped += tokenStart
+        position -= tokenStart
+        tokenStart = 0
+        return hasByte()
+    }
 
     // MARK: the rest of a token after its first byte
 
     /// Passes the next byte to the scanner, and returns it.
     private mutating func consume() throws(JSONError) -> UInt8 {
-        guard position < input.count else { throw error(.unexpectedEnd(scanner.state)) }
+        guard hasByte() else { throw error(.unexpectedEnd(scanner.state)) }
         let byte = input[position]
         do throws(JSONScanner.Failure) {
             _ = try scanner.feed(byte)
@@ -92,10 +120,10 @@ package struct JSONReader {
     }
 
     private mutating func finishNumber() throws(JSONError) -> Bytes {
-        while position < input.count, scanner.extendNumber(by: input[position]) { position += 1 }
+        while hasByte(), scanner.extendNumber(by: input[position]) { position += 1 }
         guard scanner.endNumber() else { throw error(.unexpectedByte(scanner.state)) }
         // Only a leading zero ends a number before a digit.
-        if position < input.count, JSONScanner.isDigit(input[position]) {
+        if hasByte(), JSONScanner.isDigit(input[position]) {
             throw error(.leadingZero)
         }
         return input[tokenStart..<position]
@@ -105,7 +133,7 @@ package struct JSONReader {
         var hasEscapes = false
         while true {
             // These bytes would not change the state of the scanner.
-            while position < input.count, JSONScanner.standsForItself(input[position]) {
+            while hasByte(), JSONScanner.standsForItself(input[position]) {
                 position += 1
             }
             if try consume() == UInt8(ascii: "\"") { break }

@@ -2,6 +2,16 @@
 
 package import RuntimeCore
 
+/// How a JSON string shows the bytes of its text that are not valid UTF-8.
+package enum InvalidUTF8 {
+    /// Each becomes `\ufffd`, as in Go.
+    case replaced
+    /// They have become U+FFFD already, and that character is written as `\ufffd`.
+    case repaired
+    /// They stay as they are. The result is not valid JSON, but `JSONReader` reads it.
+    case kept
+}
+
 extension JSONValue {
     /// Appends a quoted string. Like Go, escapes `<`, `>`, `&`, U+2028 and U+2029 in addition to
     /// JSON's rules, and writes `\ufffd` for every byte that is not valid UTF-8.
@@ -48,22 +58,19 @@ extension [UInt8] {
         appendDecimal(number.magnitude)
     }
 
-    /// Appends the inside of a JSON string. Escapes U+FFFD only with `escapingReplacements`.
-    package mutating func appendEscaped(_ text: Bytes, escapingReplacements: Bool = false) {
+    /// Appends the inside of a JSON string.
+    package mutating func appendEscaped(_ text: Bytes, invalid: InvalidUTF8 = .replaced) {
         text.withUnsafeBytes { text in
             var plainStart = 0
             var position = 0
-            while position < text.count {
-                let byte = text[position]
-                if byte.isPlainInJSON {
-                    position += 1
-                    continue
-                }
+            while text.skipPlain(&position) {
                 let length = UTF8Text.sequenceLength(text, at: position)
                 let isReplacement =
-                    escapingReplacements && UTF8Text.isReplacement(text, at: position)
-                if length > 1, !isReplacement, !UTF8Text.isLineSeparator(text, at: position) {
-                    position += length
+                    invalid == .repaired && UTF8Text.isReplacement(text, at: position)
+                if length > 1 && !isReplacement && !UTF8Text.isLineSeparator(text, at: position)
+                    || length == 0 && invalid == .kept
+                {
+                    position += Swift.max(length, 1)
                     continue
                 }
                 append(contentsOf: text[plainStart..<position])
@@ -105,14 +112,9 @@ extension Bytes {
         withUnsafeBytes { text in
             var count = text.count
             var position = 0
-            while position < text.count {
-                let byte = text[position]
-                if byte.isPlainInJSON {
-                    position += 1
-                    continue
-                }
+            while text.skipPlain(&position) {
                 let length = UTF8Text.sequenceLength(text, at: position)
-                switch byte {
+                switch text[position] {
                 case UInt8(ascii: "\""), UInt8(ascii: "\\"), 0x09, 0x0A, 0x0D: count += 1
                 case _ where length <= 1: count += 5
                 default: if UTF8Text.isLineSeparator(text, at: position) { count += 3 }
@@ -124,10 +126,29 @@ extension Bytes {
     }
 }
 
-extension UInt8 {
-    fileprivate var isPlainInJSON: Bool {
-        self >= 0x20 && self < 0x80 && self != UInt8(ascii: "\"") && self != UInt8(ascii: "\\")
-            && self != UInt8(ascii: "<") && self != UInt8(ascii: ">") && self != UInt8(ascii: "&")
+extension UnsafeRawBufferPointer {
+    /// Advances `position` to the next byte that may need an escape. Returns false at the end.
+    fileprivate func skipPlain(_ position: inout Int) -> Bool {
+        while position + 8 <= count {
+            let marks = loadUnaligned(fromByteOffset: position, as: UInt64.self).littleEndian.marks
+            position += marks.trailingZeroBitCount / 8
+            if marks != 0 { return true }
+        }
+        while position < count, UInt64(self[position]).marks & 0x80 == 0 { position += 1 }
+        return position < count
+    }
+}
+
+extension UInt64 {
+    /// Has the highest bit set in the lowest of the eight bytes that may need an escape in a JSON
+    /// string, and in no byte below it. A subtraction sets that bit in a byte that is too small.
+    fileprivate var marks: UInt64 {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        func equals(_ character: Unicode.Scalar) -> UInt64 {
+            (self ^ (ones &* UInt64(character.value))) &- ones
+        }
+        let special = equals("\"") | equals("\\") | equals("<") | equals(">") | equals("&")
+        return (self | (self &- ones &* 0x20) | special) & (ones &* 0x80)
     }
 }
 

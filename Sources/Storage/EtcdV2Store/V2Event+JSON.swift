@@ -146,7 +146,7 @@ extension V2Error {
         if !shown.isEmpty {
             bytes.append(",\"cause\":\"")
             // If a key was not valid UTF-8, `cause` already contains replacement characters.
-            bytes.appendEscaped(shown, escapingReplacements: true)
+            bytes.appendEscaped(shown, invalid: .repaired)
             bytes.append(UInt8(ascii: "\""))
         }
         bytes.append(",\"index\":")
