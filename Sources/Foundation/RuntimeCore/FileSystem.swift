@@ -175,9 +175,19 @@ extension FileSystem {
     package func replaceAtomically(
         _ path: String, temporary: String, with bytes: [UInt8], permissions: UInt32
     ) throws(FileError) {
+        try replaceAtomically(path, temporary: temporary, permissions: permissions) {
+            file throws(FileError) in try file.write(bytes, at: 0)
+        }
+    }
+
+    /// Like the function above, but `write` gives the empty temporary file its content.
+    package func replaceAtomically(
+        _ path: String, temporary: String, permissions: UInt32,
+        _ write: (any File) throws(FileError) -> Void
+    ) throws(FileError) {
         let file = try open(temporary, .replace, permissions: permissions)
         do throws(FileError) {
-            try file.write(bytes, at: 0)
+            try write(file)
             try file.sync()
         } catch {
             file.close()

@@ -68,6 +68,9 @@ package final class RoleThread: Sendable {
         content.withLock { $0.thread = thread }
     }
 
+    /// Whether the thread has been started, and not stopped.
+    package var isRunning: Bool { content.withLock { $0.thread != nil } }
+
     /// Wakes the thread, so that it runs the role. Call it after a post into the role's mailbox, on
     /// any thread.
     package func wake() { waker.wake() }

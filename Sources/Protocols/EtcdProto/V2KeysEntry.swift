@@ -9,19 +9,33 @@ package import RuntimeCore
 /// Only etcd-swift writes and reads it. It exists because etcd 3.6 and later do not accept a bare
 /// v2 request in their Raft log.
 package enum V2KeysEntry: Sendable, Hashable {
+    /// What two current copies of the keys must have in common to count as equal.
+    package struct Digest: Sendable, Hashable {
+        package let storeIndex: UInt64
+        package let checksum: UInt32
+
+        package init(storeIndex: UInt64, checksum: UInt32) {
+            self.storeIndex = storeIndex
+            self.checksum = checksum
+        }
+    }
+
     /// A request of a client, or the leader's request to delete expired keys.
     case request(V2Request)
     /// Reject v2 writes until the next `content` entry. Clients receive the reason.
     case suspend(reason: String)
     /// Replace the store on every member, and accept requests again. `store` is compressed. `term`
     /// is the term in which the leader saved its store. If the Raft entry has another term, it is
-    /// ignored, because further requests may have been applied since the store was saved.
-    case content(store: Bytes, term: Term)
+    /// ignored, because further requests may have been applied since the store was saved. A member
+    /// whose current copy has the same `digest` keeps that copy.
+    case content(store: Bytes, term: Term, digest: Digest? = nil)
 
     package init(decoding bytes: Bytes) throws(ProtobufError) {
         var entry: V2KeysEntry?
         var store: Bytes?
         var term = Term(0)
+        var storeIndex: UInt64?
+        var checksum: UInt32 = 0
         var reader = ProtobufReader(bytes)
         while let field = try reader.next() {
             switch field {
@@ -29,10 +43,13 @@ package enum V2KeysEntry: Sendable, Hashable {
             case 2: entry = .suspend(reason: try reader.text())
             case 3: store = try reader.bytes()
             case 4: term = Term(try reader.unsigned())
+            case 5: storeIndex = try reader.unsigned()
+            case 6: checksum = UInt32(truncatingIfNeeded: try reader.unsigned())
             default: try reader.skip()
             }
         }
-        if let store { entry = .content(store: store, term: term) }
+        let digest = storeIndex.map { Digest(storeIndex: $0, checksum: checksum) }
+        if let store { entry = .content(store: store, term: term, digest: digest) }
         // A later release has written this entry and applied it, so it must not be skipped.
         guard let entry else { throw .invalidValue(field: InternalRaftRequest.v2KeysField, 0) }
         self = entry
@@ -49,9 +66,12 @@ package enum V2KeysEntry: Sendable, Hashable {
             output.append(contentsOf: content)
         case .suspend(let reason):
             output.appendField(2, reason)
-        case .content(let store, let term):
+        case .content(let store, let term, let digest):
             output.appendField(3, store)
             output.appendField(4, term.rawValue)
+            guard let digest else { return }
+            output.appendField(5, digest.storeIndex)
+            output.appendField(6, UInt64(digest.checksum))
         }
     }
 }

@@ -11,12 +11,13 @@ import RuntimeCore
 
 extension Replica {
     /// Returns this member's position in the order in which voters try to make a scheduled backup,
-    /// and the number of voters; `nil` if this member has no turn.
+    /// and the number of voters; `nil` if this member has no turn. A member without a current copy
+    /// of the v2 keys comes after all others, because its backup would lack them.
     package func backupSlot(isReachable: (MemberID) -> Bool) -> (position: Int, voters: Int)? {
         let voters = members.list.filter { !$0.isLearner }.map(\.id)
         return BackupSchedule.position(
             of: members.localID, voters: voters, leader: status.leader, isReachable: isReachable
-        ).map { ($0, voters.count) }
+        ).map { (v2State.isCurrent || !v2State.isInUse ? $0 : voters.count, voters.count) }
     }
 
     /// Returns for how many intervals a change waits until this member uploads it to the archive:

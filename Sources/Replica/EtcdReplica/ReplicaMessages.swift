@@ -8,6 +8,7 @@ package import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
 package import EtcdStateMachine
+package import EtcdWAL
 package import Raft
 package import RuntimeCore
 
@@ -93,6 +94,8 @@ package enum ConsensusInput: Sendable {
     /// failure, if it cannot make the snapshot, for example on a full disk.
     case snapshotSent(MemberID, succeeded: Bool)
     case transferLeadership(to: MemberID)
+    /// Send this follower a snapshot, because it has no current copy of the v2 keys.
+    case replaceV2Keys(of: MemberID)
     /// This member is about to stop. If it leads, it should transfer its leadership.
     case stopping
     /// Promote this learner to a voter if it has nearly all of the leader's Raft log. If the
@@ -130,7 +133,8 @@ package struct WALRequest: Sendable {
 /// A message to the WAL role.
 package enum WALInput: Sendable {
     case append(WALRequest)
-    /// From the apply role: a snapshot of the local state.
+    /// From the apply role: a snapshot of the local state. If it has no data, its file has been
+    /// written already.
     case saveSnapshot(Snapshot)
     /// Write nothing more into the segment with this sequence number.
     case leaveSegment(UInt64)
@@ -184,6 +188,12 @@ package enum ApplyInput: Sendable {
     /// Replace the v2 keys of all members by those of this member, which must be the leader.
     case proposeV2KeysContent
     indirect case v2KeysCompressed(V2KeysContent.Saved)
+    /// The file of a snapshot with many v2 keys has been written, unless there is an error.
+    indirect case snapshotWritten(SnapshotMetadata, WALError?)
+    /// A snapshot with many v2 keys has been encoded for a follower.
+    indirect case snapshotEncoded(Snapshot, BackendSnapshot, peer: MemberID)
+    /// The member is about to stop: save a snapshot that etcd would need, and close the WAL.
+    case stopping
     /// The member is stopping: close the database, and fail all waiting requests.
     case stop
 }
@@ -199,6 +209,8 @@ package enum ApplyOutput: Sendable {
     case event(ReplicaEvent)
     /// Run this on a background thread, and post the result to the apply role.
     case background(@Sendable () -> ApplyInput)
+    /// The same, on a thread that no scan of the database occupies.
+    case encodeSnapshot(@Sendable () -> ApplyInput)
     /// Run these fsyncs on a thread without long-running work, and then post `.databaseSynced`.
     case syncDatabase(CommitSync)
 }

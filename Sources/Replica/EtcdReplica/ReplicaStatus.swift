@@ -52,6 +52,8 @@ package final class ReplicaStatus: Sendable {
     private let followerLagsValue = Locked<[FollowerLag]>([])
     let revocations = PendingRevocations()
     package let retention = WALRetention()
+    /// For each follower without v2 keys, the number of consecutive snapshots that have failed.
+    package let failedV2Snapshots = Locked<[MemberID: Int]>([:])
 
     package init() {}
 

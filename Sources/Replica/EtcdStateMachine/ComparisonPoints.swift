@@ -5,7 +5,6 @@ import EtcdBackend
 import EtcdLease
 package import EtcdMVCC
 package import EtcdProto
-import EtcdV2Store
 package import Raft
 import RuntimeCore
 
@@ -24,7 +23,7 @@ package struct ComparisonPoint: Sendable {
     /// when it was computed. Another received snapshot invalidates it.
     fileprivate var keys: (hash: HashKVResponse, replacements: Int)?
 
-    /// Computes the summary. This reads all leases, users and v2 keys, but no v3 keys.
+    /// Computes the summary. This reads all leases and users, but no keys.
     init(at index: LogIndex, _ v3: V3State, _ v2State: V2State) {
         self.index = index
         revision = v3.store.reader.currentRevision
@@ -47,15 +46,7 @@ package struct ComparisonPoint: Sendable {
             add(Bytes(Array(record)), to: "users")
             return true
         }
-        // `/1` has the keys of clients, and `/2` their users. Outdated keys cannot be read.
-        var nodes = ["/1", "/2"].compactMap { v2State.tree(at: Bytes($0)) }
-        while let node = nodes.popLast() {
-            // A snapshot replaces bytes that are not UTF-8, which can also change the order of
-            // keys.
-            let ascii = (node.key.array + (node.value?.array ?? [])).filter { $0 < 0x80 }
-            sums["v2 keys", default: 0] &+= CRC32C.extend(0, with: Bytes(ascii))
-            nodes += node.nodes
-        }
+        sums["v2 keys"] = v2State.digest?.checksum
         parts = sums
         parts[Self.authRevisionPart] = UInt32(truncatingIfNeeded: v3.auth.revision)
     }

@@ -35,7 +35,7 @@ package struct V2KeysStatus: Sendable, Hashable {
         isCurrent
             ? nil
             : "etcdserver: this member has no current copy of the v2 keys; it receives one when all"
-                + " members of the cluster can store them"
+                + " members of the cluster are up and can store them"
     }
 
     /// The error for a write; `nil` if the keys are writable.

@@ -3,9 +3,9 @@
 
 package import EtcdBackend
 package import EtcdMembership
-import EtcdV2Store
+package import EtcdV2Store
 package import Raft
-package import RuntimeCore
+import RuntimeCore
 
 /// A saved store cannot be read.
 package struct RestoreError: Error, Sendable, CustomStringConvertible {
@@ -25,20 +25,19 @@ extension V2State {
     package func restore(
         _ snapshot: Snapshot, endWatch: (ReplyAddress) -> Void = { _ in }
     ) -> Result<Cluster, RestoreError> {
-        let outcome = content.write {
-            content -> Result<(Cluster, [ReplyAddress]), RestoreError> in
-            let store = V2Store()
-            let cluster: Cluster
-            do {
-                try store.recover(snapshot.data)
-                cluster = try ClusterRecords.cluster(in: store)
-            } catch {
-                return .failure(RestoreError(description: "\(error)"))
-            }
+        let store: V2Store
+        let cluster: Cluster
+        do {
+            store = V2Store(try V2Image(saved: snapshot.data))
+            cluster = try ClusterRecords.cluster(in: store)
+        } catch {
+            return .failure(RestoreError(description: "\(error)"))
+        }
+        let ended = content.write { content in
             let release = cluster.version.flatMap { SemanticVersion($0) }
             let isWhole = !ClusterRecords.isMembershipOnly(store)
             if isWhole || !release.hasV2KeysEntries && !ClusterRecords.hasKeys(content.store) {
-                content.store.replace(by: store)
+                content.store.replace(by: store.image)
                 content.status = V2KeysStatus()
                 content.status.lastChange = snapshot.metadata.index
                 noteBareRequest(at: isWhole ? snapshot.metadata.index : 0)
@@ -48,12 +47,10 @@ extension V2State {
             }
             content.status.index = snapshot.metadata.index
             content.status.term = snapshot.metadata.term
-            return .success((cluster, endWatches(&content)))
+            return endWatches(&content)
         }
-        return outcome.map { cluster, ended in
-            ended.forEach(endWatch)
-            return cluster
-        }
+        ended.forEach(endWatch)
+        return .success(cluster)
     }
 
     /// Returns whether the whole v2 store can be rebuilt from the newest snapshot, whose keys are
@@ -81,17 +78,10 @@ extension V2State {
     /// - Returns: the addresses of the watches that this has ended.
     @discardableResult
     package func restore(
-        _ record: (status: V2KeysStatus, store: Bytes), databaseIndex: LogIndex,
-        membership: Cluster
-    ) throws(RestoreError) -> [ReplyAddress] {
-        try content.write { content throws(RestoreError) in
-            let saved = V2Store()
-            do throws(V2FormatError) {
-                try saved.recover(record.store)
-            } catch {
-                throw RestoreError(description: "\(error)")
-            }
-            noteDatabase(contains: saved.savedBytes)
+        _ record: SavedV2Keys, databaseIndex: LogIndex, membership: Cluster
+    ) -> [ReplyAddress] {
+        content.write { content in
+            let saved = V2Store(record.image)
             let present = content.status
             var status = record.status
             // The saved keys may belong to another Raft log, if etcd has restored this database.
@@ -115,7 +105,7 @@ extension V2State {
                 status.outdate()
                 ClusterRecords.match(membership, in: saved)
             }
-            content.store.replace(by: saved)
+            content.store.replace(by: saved.image)
             content.status = status
             // The saved index may refer to another, longer Raft log.
             noteBareRequest(at: max(min(status.lastBareRequest, status.index), lastBareRequest))
@@ -141,20 +131,15 @@ extension V2State {
 
     /// Replaces the keys by the leader's, which all members receive with the entry at `index`.
     ///
+    /// - Parameter image: `nil` if the present keys are equal to the leader's.
     /// - Returns: the addresses of the watches that this has ended.
     @discardableResult
-    package func replace(
-        by saved: Bytes, at index: LogIndex, membership: Cluster
-    ) throws(RestoreError) -> [ReplyAddress] {
-        try content.write { content throws(RestoreError) in
-            let store = V2Store()
-            do throws(V2FormatError) {
-                try store.recover(saved)
-            } catch {
-                throw RestoreError(description: "\(error)")
-            }
-            ClusterRecords.match(membership, in: store)
-            content.store.replace(by: store)
+    package func replace(by image: V2Image?, at index: LogIndex, membership: Cluster)
+        -> [ReplyAddress]
+    {
+        content.write { content in
+            if let image { content.store.replace(by: image) }
+            ClusterRecords.match(membership, in: content.store)
             content.status.suspension = nil
             content.status.isCurrent = true
             content.status.lastChange = index
@@ -180,6 +165,7 @@ extension V2State {
 
     private func endWatches(_ content: inout Content) -> [ReplyAddress] {
         let addresses = content.watchers.sorted { $0.key < $1.key }.map(\.value)
+        for id in content.watchers.keys { content.store.cancelWatch(id) }
         content.watchers.removeAll()
         publishValues(of: content)
         _ = content.store.takeDeliveries()

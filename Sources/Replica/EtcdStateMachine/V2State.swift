@@ -30,9 +30,9 @@ package final class V2State: Sendable {
     private let keysEntry = Atomic<UInt64>(0)
     private let unreadable = Atomic<Bool>(false)
     private let lowered = Atomic<Bool>(false)
-    /// `V2Store.savedBytes` of the store, and of its copy in the database.
     private let size = Atomic<Int>(0)
-    private let sizeInDatabase = Atomic<Int>(0)
+    private let changed = Atomic<Int>(0)
+    private let deleted = Atomic<Bool>(false)
 
     package init() {
         content = ReadWriteLocked(Content(store: V2Store()))
@@ -82,16 +82,49 @@ package final class V2State: Sendable {
 
     /// The approximate size of the keys when they are saved.
     package var savedBytes: Int { size.load(ordering: .sequentiallyConsistent) }
-    /// The bytes in the database that saving the keys now would free; negative if the copy would
-    /// grow.
-    package var freedBytes: Int {
-        sizeInDatabase.load(ordering: .sequentiallyConsistent) - savedBytes
+    /// The size of the changes that `takeChanges` would return.
+    var changedBytes: Int { changed.load(ordering: .sequentiallyConsistent) }
+    /// Whether `V2Store.releaseDeleted` has work to do.
+    package var hasDeleted: Bool { deleted.load(ordering: .sequentiallyConsistent) }
+
+    /// Returns the changes of the store since the last call; `nil` if they are not recorded.
+    func takeChanges() -> [V2Change]? {
+        changed.store(0, ordering: .sequentiallyConsistent)
+        return content.write { $0.store.takeChanges() }
     }
 
-    /// Records that the current store has been written to the database.
-    func noteSaved() { noteDatabase(contains: content.read { $0.store.savedBytes }) }
-    package func noteDatabase(contains bytes: Int) {
-        sizeInDatabase.store(bytes, ordering: .sequentiallyConsistent)
+    /// Frees a part of the memory of deleted directories. Apply role only.
+    package func releaseDeleted() {
+        content.write { content in
+            content.store.releaseDeleted()
+            publishValues(of: content)
+        }
+    }
+
+    /// The present state of the store.
+    package var image: V2Image { content.read { $0.store.image } }
+
+    /// Returns the store as of `index`, which must be the last applied entry.
+    package func copy(at index: LogIndex, _ term: Term) -> SavedV2Keys {
+        SavedV2Keys(status: status(at: index, term), image: image)
+    }
+
+    /// Returns the status to save with the store. `index` must be the last applied entry.
+    func status(at index: LogIndex, _ term: Term) -> V2KeysStatus {
+        var status = status
+        status.index = index
+        status.term = term
+        status.lastBareRequest = lastBareRequest
+        return status
+    }
+
+    /// The store index and `V2Store.checksum`; `nil` if the keys are outdated.
+    package var digest: V2KeysEntry.Digest? {
+        content.read {
+            $0.status.isCurrent
+                ? V2KeysEntry.Digest(storeIndex: $0.store.currentIndex, checksum: $0.store.checksum)
+                : nil
+        }
     }
 
     /// Returns whether a write to `path` would create so many parent directories that its cost is
@@ -101,28 +134,23 @@ package final class V2State: Sendable {
         path.count > 64 && content.read { $0.store.hasCostlyParents(path) }
     }
 
-    /// Reads the node at `path` from this member's store, which may be behind the leader.
+    /// Reads the node at `path` from this member's store, which may be behind the leader. It holds
+    /// the lock only to find the node, so a long list delays no write.
     package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime)
         -> Result<V2Event, V2Error>
     {
         content.read { content in
-            do throws(V2Error) {
+            Result { () throws(V2Error) in
                 try content.rejectIfOutdated()
-                return .success(
-                    try content.store.get(path, recursive: recursive, sorted: sorted, now: now))
-            } catch {
-                return .failure(error)
+                return try content.store.find(path, recursive: recursive)
             }
         }
+        .map { $0.event(now: now) }
     }
 
-    /// Returns all nodes from `path` down, hidden ones included; `nil` if the keys are outdated.
-    /// Not included in the statistics.
-    func tree(at path: Bytes) -> V2NodeView? {
-        content.read {
-            $0.status.readError == nil
-                ? $0.store.tree(at: path, now: WallTime(unixNanoseconds: 0)) : nil
-        }
+    /// Returns at least the number of nodes that a read of `path` lists.
+    package func count(at path: Bytes, recursive: Bool) -> Int {
+        content.read { $0.store.count(at: path, recursive: recursive) }
     }
 
     /// Returns whether a request sets the TTL of an existing directory, as `updatedir` does.
@@ -148,6 +176,8 @@ package final class V2State: Sendable {
             content.store.nextExpiration?.unixNanoseconds ?? .max, ordering: .sequentiallyConsistent
         )
         size.store(content.store.savedBytes, ordering: .sequentiallyConsistent)
+        changed.store(content.store.changedBytes, ordering: .sequentiallyConsistent)
+        deleted.store(content.store.hasDeleted, ordering: .sequentiallyConsistent)
         writable.store(content.status.isWritable, ordering: .sequentiallyConsistent)
     }
 
@@ -221,11 +251,6 @@ package final class V2State: Sendable {
         }
     }
 
-    /// The status, and the number of changes of the store.
-    var statusAndStoreIndex: (V2KeysStatus, UInt64) {
-        content.read { ($0.status, $0.store.currentIndex) }
-    }
-
     /// Updates `isAuthEnabled` and `nextExpiration`, and calls `deliver` for each watch event, if
     /// there were changes since the last call. Apply role only.
     package func publishChanges(deliver: (ReplyAddress, AddressedReply) -> Void) {
@@ -246,9 +271,6 @@ package final class V2State: Sendable {
     package var nextExpiration: WallTime {
         WallTime(unixNanoseconds: expiration.load(ordering: .sequentiallyConsistent))
     }
-
-    /// Encodes the store in etcd's snapshot format.
-    package func save() -> [UInt8] { content.read { $0.store.save() } }
 }
 
 extension V2State.Content {

@@ -8,6 +8,7 @@ package import EtcdMVCC
 package import EtcdMembership
 package import Raft
 package import RuntimeCore
+package import Synchronization
 
 /// The part of the v3 state that event loops and background threads may read.
 package final class V3ReadState: Sendable {
@@ -25,6 +26,8 @@ package final class V3ReadState: Sendable {
     /// The revision at which a forced new cluster has left its former backup line; `nil` unless
     /// this process has applied that entry.
     package let forcedRevision = Locked<Int64?>(nil)
+    /// The bytes by which the copy of the v2 keys in the database is larger than these keys.
+    package let v2SurplusBytes = Atomic<Int>(0)
     private let downgradeState = Locked(DowngradeState())
     private let schema = Locked<SemanticVersion?>(nil)
     fileprivate let lineageRecord = Locked(LineageRecord())
@@ -42,6 +45,11 @@ package final class V3ReadState: Sendable {
         self.alarms = alarms
         self.auth = auth
         self.quota = quota
+    }
+
+    /// The bytes that count towards the quota.
+    package var usedBytes: Int {
+        backend.inUseBytes - v2SurplusBytes.load(ordering: .sequentiallyConsistent)
     }
 
     package var downgrade: DowngradeState { downgradeState.withLock { $0 } }
@@ -100,6 +108,7 @@ package final class V3State {
         package var indexChangesMin = 100_000
         /// How many bytes of the key index are saved in each step. There are ten steps per second.
         package var indexStepBytes = 4 << 20
+        package var v2Saving = V2KeysRecords.Settings()
         /// The pause between two passes of the scrub; 0 for no scrub.
         package var scrubMilliseconds: UInt64 = 0
         package var tokens: TokenKind

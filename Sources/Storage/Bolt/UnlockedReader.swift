@@ -11,11 +11,13 @@ package struct UnlockedReader {
     /// Returns the keys and values of a bucket; none if it does not exist.
     ///
     /// If the writer changes the bucket meanwhile, it may reuse the bucket's pages. The caller must
-    /// therefore verify the result by checksums of its own, and retry if they are wrong or the call
-    /// throws.
+    /// therefore verify the values that it needs by checksums of its own, and retry if they are
+    /// wrong or the call throws. The last keys are read first.
+    ///
+    /// - Returns: also whether all pages were valid. The keys of the other pages are missing.
     package static func contents(
         ofBucket name: Bytes, path: String, in fileSystem: any FileSystem
-    ) throws(BoltError) -> [Bytes: Bytes] {
+    ) throws(BoltError) -> (values: [Bytes: Bytes], isComplete: Bool) {
         let file = try withFileErrors { () throws(FileError) in
             try fileSystem.open(path, .read, permissions: 0o600)
         }
@@ -26,13 +28,13 @@ package struct UnlockedReader {
         guard Int(reader.meta.highWater) * reader.meta.pageSize <= fileBytes else {
             throw reader.invalid(root)
         }
-        let buckets = try reader.contents(of: reader.page(root), number: root)
+        let (buckets, isComplete) = try reader.contents(of: reader.page(root), number: root)
         // The pages of the latest state are never overwritten, so the list of buckets is valid if
         // no commit has happened since.
-        guard try Database.newestMeta(of: file, path: path) == reader.meta else {
+        guard isComplete, try Database.newestMeta(of: file, path: path) == reader.meta else {
             throw reader.invalid(root)
         }
-        guard let bucket = buckets[name] else { return [:] }
+        guard let bucket = buckets[name] else { return ([:], true) }
         guard bucket.count >= Format.bucketHeaderBytes else { throw reader.invalid(root) }
         let number = bucket.withUnsafeBytes { $0.baseAddress!.word64(0) }
         // Without a root page, the bucket's only leaf follows its header.
@@ -65,7 +67,9 @@ package struct UnlockedReader {
     }
 
     /// Returns the elements of all leaves of the tree with the given root page.
-    private func contents(of root: [UInt8], number: UInt64) throws(BoltError) -> [Bytes: Bytes] {
+    private func contents(of root: [UInt8], number: UInt64) throws(BoltError) -> (
+        values: [Bytes: Bytes], isComplete: Bool
+    ) {
         var contents: [Bytes: Bytes] = [:]
         var pending: [UInt64] = []
         func add(_ page: [UInt8], _ number: UInt64) -> Bool {
@@ -73,7 +77,7 @@ package struct UnlockedReader {
                 guard let base = bytes.baseAddress,
                     let page = Page(base, extent: bytes.count, identity: number)
                 else { return false }
-                for index in 0..<page.count {
+                for index in (0..<page.count).reversed() {
                     if page.isLeaf {
                         guard let element = page.element(index) else { return false }
                         contents[Bytes(Array(element.key))] = Bytes(Array(element.value))
@@ -86,9 +90,20 @@ package struct UnlockedReader {
         }
         guard add(root, number) else { throw invalid(number) }
         var seen: Set<UInt64> = [number]
-        while let next = pending.popLast() {
-            guard seen.insert(next).inserted, add(try page(next), next) else { throw invalid(next) }
+        var (position, isComplete) = (0, true)
+        // Level by level, because every commit replaces branch pages, but few leaves.
+        while position < pending.count {
+            let next = pending[position]
+            position += 1
+            do throws(BoltError) {
+                guard seen.insert(next).inserted, add(try page(next), next) else {
+                    throw invalid(next)
+                }
+            } catch {
+                guard case .corrupted = error else { throw error }
+                isComplete = false
+            }
         }
-        return contents
+        return (contents, isComplete)
     }
 }

@@ -7,10 +7,10 @@ import RuntimeCore
 struct TypedJSONReader {
     private var reader: JSONReader
 
-    init(_ input: Bytes) { reader = JSONReader(input) }
+    init(_ input: Bytes, more: (() -> Bytes?)?) { reader = JSONReader(input, more: more) }
 
     func error(_ reason: String) -> V2FormatError {
-        V2FormatError(offset: reader.position, reason: reason)
+        V2FormatError(offset: reader.offset, reason: reason)
     }
 
     /// Returns the next token. `expected` describes it for the error message if there is none.

@@ -14,7 +14,7 @@ package struct V2EventParts {
         case text(StaticString)
         case node(V2NodeView)
         case value(Bytes)
-        case children(ArraySlice<V2NodeView>)
+        case children([V2NodeView], from: Int)
         /// The rest of a node after its value or children.
         case end(V2NodeView)
     }
@@ -47,7 +47,7 @@ package struct V2EventParts {
     ///
     /// - Parameter partBytes: the part ends at the first opportunity after this size.
     package mutating func next(bytes partBytes: Int = 256 << 10) -> [UInt8] {
-        while bytes.count < partBytes, let step = steps.popLast() { perform(step) }
+        while bytes.count < partBytes, let step = steps.popLast() { perform(step, partBytes) }
         defer { bytes = [] }
         return bytes
     }
@@ -56,7 +56,7 @@ package struct V2EventParts {
         node.nodes.isEmpty && (node.value?.count ?? 0) <= sliceBytes
     }
 
-    private mutating func perform(_ step: Step) {
+    private mutating func perform(_ step: Step, _ partBytes: Int) {
         switch step {
         case .text(let text): bytes.append(text)
         case .node(let node) where Self.isShort(node):
@@ -70,19 +70,29 @@ package struct V2EventParts {
             } else {
                 node.writeAttributes(into: &bytes)
                 bytes.append("\"nodes\":[")
-                steps.append(.children(node.nodes[...]))
+                steps.append(.children(node.nodes, from: 0))
             }
         case .value(let value):
             let end = Self.endOfSlice(of: value)
             bytes.appendEscaped(value.prefix(end))
             if end < value.count { steps.append(.value(value.dropFirst(end))) }
-        case .children(var children):
-            let first = children.removeFirst()
-            if !children.isEmpty {
-                steps.append(.children(children))
+        case .children(let children, var next):
+            bytes.reserveCapacity(min(partBytes, 512 * (children.count - next)) + 1_024)
+            // Short nodes are written in place, because a step would copy them.
+            children.withUnsafeBufferPointer { children in
+                while next < children.count - 1, bytes.count < partBytes,
+                    Self.isShort(children[next])
+                {
+                    children[next].writeJSON(into: &bytes, strippingPrefixLength: prefixLength)
+                    bytes.append(UInt8(ascii: ","))
+                    next += 1
+                }
+            }
+            if next < children.count - 1 {
+                steps.append(.children(children, from: next + 1))
                 steps.append(.text(","))
             }
-            steps.append(.node(first))
+            steps.append(.node(children[next]))
         case .end(let node):
             if node.value == nil {
                 bytes.append("],")

@@ -4,7 +4,7 @@ import RuntimeCore
 
 /// The latest events of the v2 store, in a ring buffer with the layout that etcd saves. `slots`
 /// grows up to the capacity, and then wraps around.
-struct V2History {
+struct V2History: Sendable {
     static let capacity = Limits.v2EventHistoryMax
     /// The total size beyond which the oldest events are removed. Events keep overwritten values in
     /// memory, and the quota does not limit those.
@@ -13,6 +13,8 @@ struct V2History {
     private static let refreshBytesMax = 2 << 10
 
     private(set) var slots: [V2Event?] = []
+    /// The store index and the saved size of the event in each slot.
+    private var summaries = [(index: UInt64, bytes: Int)](repeating: (0, 0), count: capacity)
     /// The slot of the oldest event.
     private(set) var front = 0
     /// The slot of the next event.
@@ -43,9 +45,14 @@ struct V2History {
             self.count = self.slots.count
         }
         back = (self.front + self.count) % Self.capacity
-        startIndex = self.count > 0 ? self.slots[self.front]?.node.modifiedIndex ?? 0 : 0
+        for offset in 0..<self.count {
+            let slot = (self.front + offset) % Self.capacity
+            summaries[slot] =
+                self.slots[slot].map { ($0.node.modifiedIndex, $0.savedBytes) } ?? (0, 0)
+            bytes += summaries[slot].bytes
+        }
+        startIndex = summaries[self.front].index
         lastIndex = events.last?.node.modifiedIndex ?? 0
-        bytes = events.suffix(self.count).reduce(0) { $0 + $1.savedBytes }
     }
 
     /// Restores `startIndex` for a saved history that is empty because all its events were too
@@ -59,25 +66,28 @@ struct V2History {
 
     mutating func append(_ event: V2Event) {
         var event = event
-        var size = event.savedBytes
         // A large refresh is stored without its values. No watcher receives it, and a short request
         // would otherwise add two copies of a long value.
-        if event.isRefresh, size > Self.refreshBytesMax {
+        if event.isRefresh,
+            event.node.value?.count ?? 0 > Self.refreshBytesMax
+                || event.savedBytes > Self.refreshBytesMax
+        {
             event.node.value = nil
             event.previous = nil
-            size = event.savedBytes
         }
+        let size = event.savedBytes
         while count == Self.capacity || count > 0 && bytes + size > Self.bytesMax { removeOldest() }
         if back < slots.count {
             slots[back] = event
         } else {
             slots.append(event)
         }
+        summaries[back] = (event.node.modifiedIndex, size)
         back = back + 1 == Self.capacity ? 0 : back + 1
         count += 1
         bytes += size
         lastIndex = event.node.modifiedIndex
-        startIndex = slots[front]?.node.modifiedIndex ?? lastIndex
+        startIndex = summaries[front].index
     }
 
     /// Returns the history with the newest events that fit into `bytesMax`.
@@ -88,11 +98,11 @@ struct V2History {
     }
 
     private mutating func removeOldest() {
-        bytes -= slots[front]?.savedBytes ?? 0
+        bytes -= summaries[front].bytes
         slots[front] = nil
         front = front + 1 == Self.capacity ? 0 : front + 1
         count -= 1
-        startIndex = (count > 0 ? slots[front]?.node.modifiedIndex : nil) ?? lastIndex + 1
+        startIndex = count > 0 ? summaries[front].index : lastIndex + 1
     }
 
     /// Returns the event at `offset` after the oldest; `offset` must be less than `count`.

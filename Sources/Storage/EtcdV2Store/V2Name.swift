@@ -4,7 +4,7 @@
 import RuntimeCore
 
 /// One component of a path.
-struct V2Name: Hashable, Comparable {
+struct V2Name: Hashable {
     let bytes: Bytes
 
     init(_ bytes: Bytes) { self.bytes = bytes }
@@ -16,9 +16,6 @@ struct V2Name: Hashable, Comparable {
     }
 
     static func == (left: V2Name, right: V2Name) -> Bool { left.bytes.hasSameContent(right.bytes) }
-
-    /// Compares two names byte by byte.
-    static func < (left: V2Name, right: V2Name) -> Bool { left.bytes.precedes(right.bytes) }
 
     func hash(into hasher: inout Hasher) {
         bytes.withBuffer { hasher.combine(bytes: UnsafeRawBufferPointer($0)) }
@@ -46,16 +43,6 @@ extension Bytes {
     func hasPrefix(_ prefix: Bytes) -> Bool {
         withBuffer { text in
             prefix.withBuffer { Self.commonPrefix(text, $0) == $0.count }
-        }
-    }
-
-    func precedes(_ other: Bytes) -> Bool {
-        withBuffer { left in
-            other.withBuffer { right in
-                let common = Self.commonPrefix(left, right)
-                if common == right.count { return false }
-                return common == left.count || left[common] < right[common]
-            }
         }
     }
 

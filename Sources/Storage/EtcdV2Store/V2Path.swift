@@ -56,7 +56,8 @@ struct V2Path: Equatable {
         }
     }
 
-    private static func isRelative(_ component: Slice<UnsafeBufferPointer<UInt8>>) -> Bool {
+    /// Returns whether a component is empty, `.` or `..`.
+    static func isRelative(_ component: Slice<UnsafeBufferPointer<UInt8>>) -> Bool {
         component.count <= 2 && component.allSatisfy { $0 == dot }
     }
 

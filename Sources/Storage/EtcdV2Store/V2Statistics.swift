@@ -46,6 +46,16 @@ package struct V2Statistics: Sendable, Hashable {
         ("expireCount", \.expireCount), ("watchers", \.watchers),
     ]
 
+    /// The counters that are saved, in the order of `fields`.
+    package var counters: [UInt64] {
+        get { Self.fields.map { self[keyPath: $0.path] } }
+        set {
+            for (field, count) in zip(Self.fields, newValue) { self[keyPath: field.path] = count }
+        }
+    }
+
+    package init() {}
+
     func writeJSON(into bytes: inout [UInt8]) {
         for (position, field) in Self.fields.enumerated() {
             bytes.append(position == 0 ? UInt8(ascii: "{") : UInt8(ascii: ","))

@@ -12,12 +12,16 @@ extension V2Store {
     /// 60 with names of twelve letters.
     private static let parentsBytesMax = 32 << 10
 
-    /// The approximate size of the result of `save`.
-    package var savedBytes: Int { treeBytes + min(history.bytes, savedHistoryBytesMax) }
+    /// The approximate size of the saved store.
+    package var savedBytes: Int { Self.savedBytes(of: root, history) }
 
-    /// The maximum size of the events that `save` includes. Older events are left out, so that
+    static func savedBytes(of root: V2Node, _ history: V2History) -> Int {
+        root.totals.bytes + min(history.bytes, savedHistoryBytesMax(of: root))
+    }
+
+    /// Returns the maximum size of the events in a saved store. Older events are left out, so that
     /// deleting keys really frees their space.
-    var savedHistoryBytesMax: Int { max(1 << 20, treeBytes / 4) }
+    static func savedHistoryBytesMax(of root: V2Node) -> Int { max(1 << 20, root.totals.bytes / 4) }
 
     /// Returns what a new file and its event add to `savedBytes`.
     package static func cost(of path: Bytes, value: Bytes) -> Int {
@@ -36,33 +40,11 @@ extension V2Store {
         var left = Self.parentsBytesMax + 2 * path.bytes.escapedCount
         var missing = V2PathComponents(path.bytes, from: end)
         while left >= 0, let name = missing.next(), missing.end < path.bytes.count {
-            left -= Self.size(ofChild: name, after: &pathBytes)
+            let nameBytes = name.bytes.escapedCount
+            pathBytes += 1 + nameBytes
+            left -= Self.nodeBytes + nameBytes + pathBytes
         }
         return left < 0
-    }
-
-    /// Returns the size of a node without its content, and extends `pathBytes` by its name.
-    static func size(ofChild name: V2Name, after pathBytes: inout Int) -> Int {
-        let nameBytes = name.bytes.escapedCount
-        pathBytes += 1 + nameBytes
-        return nodeBytes + nameBytes + pathBytes
-    }
-
-    /// Returns the saved size of a file's value, or of all descendants of a directory. `pathBytes`
-    /// is the length of the node's escaped path.
-    static func size(ofContentOf node: V2Node, pathBytes: Int) -> Int {
-        var total = node.value.escapedCount
-        for (name, child) in node.children ?? [:] {
-            var childPathBytes = pathBytes
-            total += size(ofChild: name, after: &childPathBytes)
-            total += size(ofContentOf: child, pathBytes: childPathBytes)
-        }
-        return total
-    }
-
-    func setValue(_ value: Bytes, of node: V2Node) {
-        treeBytes += value.escapedCount - node.value.escapedCount
-        node.value = value.compacted
     }
 }
 

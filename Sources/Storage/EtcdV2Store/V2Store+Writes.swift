@@ -17,11 +17,17 @@ extension V2Store {
         now: WallTime
     ) throws(V2Error) -> V2Event {
         do throws(V2Error) {
-            let event = try replace(
-                V2Path(path.compacted), isDirectory: isDirectory, value: value,
-                expiration: expiration, refresh: refresh, now: now)
+            let path = V2Path(path)
+            let lookup = lookUp(path)
+            if lookup.node == nil, refresh { throw absence(path, lookup) }
+            try rejectReadOnly(path)
+            if lookup.node == nil { try checkNew(path, lookup) }
+            if lookup.node?.isDirectory == true { throw failure(.notAFile, path.bytes) }
+            let change = V2Change(
+                .set, path.bytes, isDirectory: isDirectory, value: value, expiration: expiration,
+                isRefresh: refresh, time: now)
             statistics.setsSuccess += 1
-            return event
+            return perform(change, on: lookup.node)
         } catch {
             statistics.setsFail += 1
             throw error
@@ -37,14 +43,17 @@ extension V2Store {
         now: WallTime
     ) throws(V2Error) -> V2Event {
         do throws(V2Error) {
-            var target = V2Path(path.compacted)
+            var target = V2Path(path)
             if unique { target = target.appending(nextInOrderName) }
             try rejectReadOnly(target)
             let lookup = lookUp(target)
-            if lookup.isComplete { throw failure(.keyExists, target.bytes) }
-            let node = try add(target, lookup, isDirectory, value, expiration)
+            if lookup.node != nil { throw failure(.keyExists, target.bytes) }
+            try checkNew(target, lookup)
             statistics.createSuccess += 1
-            return commit(.create, target, node, previous: nil, now)
+            let change = V2Change(
+                .create, target.bytes, isDirectory: isDirectory, value: value,
+                expiration: expiration, time: now)
+            return perform(change, on: nil)
         } catch {
             statistics.createFail += 1
             if error.code == .notADirectory { statistics.setsFail += 1 }
@@ -61,14 +70,15 @@ extension V2Store {
         _ path: Bytes, value: Bytes, expiration: WallTime?, refresh: Bool, now: WallTime
     ) throws(V2Error) -> V2Event {
         do throws(V2Error) {
-            let path = V2Path(path.compacted)
+            let path = V2Path(path)
             try rejectReadOnly(path)
             let node = try existing(path)
             if node.isDirectory, !value.isEmpty { throw failure(.notAFile, path.bytes) }
-            let event = overwrite(
-                .update, path, node, value: refresh ? nil : value, expiration, refresh, now)
             statistics.updateSuccess += 1
-            return event
+            let change = V2Change(
+                .update, path.bytes, value: value, expiration: expiration, isRefresh: refresh,
+                time: now)
+            return perform(change, on: node)
         } catch {
             if error.code == .rootIsReadOnly || error.code == .notAFile {
                 statistics.updateSuccess += 1
@@ -89,15 +99,15 @@ extension V2Store {
         expiration: WallTime?, refresh: Bool, now: WallTime
     ) throws(V2Error) -> V2Event {
         do throws(V2Error) {
-            let path = V2Path(path.compacted)
+            let path = V2Path(path)
             try rejectReadOnly(path)
             let node = try existing(path)
             try compare(path, node, previousValue, previousIndex)
-            let event = overwrite(
-                .compareAndSwap, path, node, value: refresh ? nil : value, expiration, refresh,
-                now)
             statistics.compareAndSwapSuccess += 1
-            return event
+            let change = V2Change(
+                .compareAndSwap, path.bytes, value: value, expiration: expiration,
+                isRefresh: refresh, time: now)
+            return perform(change, on: node)
         } catch {
             if error.code == .rootIsReadOnly {
                 statistics.compareAndSwapSuccess += 1
@@ -116,15 +126,15 @@ extension V2Store {
         throws(V2Error) -> V2Event
     {
         do throws(V2Error) {
-            let path = V2Path(path.compacted)
+            let path = V2Path(path)
             try rejectReadOnly(path)
             let node = try existing(path)
-            if let children = node.children, !recursive {
+            if node.isDirectory, !recursive {
                 if !isDirectory { throw failure(.notAFile, path.bytes) }
-                if !children.isEmpty { throw failure(.directoryNotEmpty, path.bytes) }
+                if !node.items.isEmpty { throw failure(.directoryNotEmpty, path.bytes) }
             }
             statistics.deleteSuccess += 1
-            return remove(.delete, path, node, now)
+            return perform(V2Change(.delete, path.bytes, time: now), on: node)
         } catch {
             if error.code == .rootIsReadOnly {
                 statistics.deleteSuccess += 1
@@ -143,11 +153,11 @@ extension V2Store {
         _ path: Bytes, previousValue: Bytes, previousIndex: UInt64, now: WallTime
     ) throws(V2Error) -> V2Event {
         do throws(V2Error) {
-            let path = V2Path(path.compacted)
+            let path = V2Path(path)
             let node = try existing(path)
             try compare(path, node, previousValue, previousIndex)
             statistics.compareAndDeleteSuccess += 1
-            return remove(.compareAndDelete, path, node, now)
+            return perform(V2Change(.compareAndDelete, path.bytes, time: now), on: node)
         } catch {
             if error.code == .notAFile || error.code == .compareFailed {
                 statistics.compareAndDeleteSuccess += 1
@@ -161,126 +171,22 @@ extension V2Store {
     /// Deletes all nodes that expire at `time` or earlier, with one event each. A directory is
     /// deleted with its content.
     package func deleteExpired(upTo time: WallTime) {
-        while let next = expiries.first, next.expiration <= time {
+        while let node = root.firstExpired(at: time) {
             statistics.expireCount += 1
-            _ = remove(.expire, V2Path(next.path), next.node, time)
+            _ = perform(V2Change(.expire, node.path, time: time), on: node)
         }
     }
 
-    // MARK: Steps
+    // MARK: Conditions
 
-    private func replace(
-        _ path: V2Path, isDirectory: Bool, value: Bytes, expiration: WallTime?, refresh: Bool,
-        now: WallTime
-    ) throws(V2Error) -> V2Event {
-        let lookup = lookUp(path)
-        let node = lookup.node
-        if !lookup.isComplete, refresh || !node.isDirectory { throw absence(path, lookup) }
-        try rejectReadOnly(path)
-        guard lookup.isComplete else {
-            let node = try add(path, lookup, isDirectory, value, expiration)
-            return commit(.set, path, node, previous: nil, now)
-        }
-        if node.isDirectory { throw failure(.notAFile, path.bytes) }
-        let previous = view(of: node, at: path, now: now)
-        if isDirectory {
-            node.children = [:]
-            setValue(.empty, of: node)
-        } else if !refresh {
-            setValue(value, of: node)
-        }
-        node.createdIndex = currentIndex + 1
-        node.modifiedIndex = currentIndex + 1
-        setDeadline(expiration, of: node, at: path)
-        return commit(.set, path, node, previous: previous, refresh: refresh, now)
-    }
-
-    /// Adds a new node at `path`, with any missing parents. `lookup` is the failed search for it.
-    private func add(
-        _ path: V2Path, _ lookup: Lookup, _ isDirectory: Bool, _ value: Bytes,
-        _ expiration: WallTime?
-    ) throws(V2Error) -> V2Node {
-        guard lookup.node.isDirectory else { throw fileInTheWay(path, lookup) }
+    /// Throws if no node can be created at `path`, for which `lookup` has found none.
+    func checkNew(_ path: V2Path, _ lookup: Lookup) throws(V2Error) {
+        if lookup.isBelowFile { throw absence(path, lookup) }
         if path.depth > Self.depthMax {
             throw V2Error(
                 .invalidField, cause: "more than \(Self.depthMax) levels", index: currentIndex)
         }
-        let node = insert(path, lookup, at: currentIndex + 1)
-        if !isDirectory {
-            node.children = nil
-            setValue(value, of: node)
-        }
-        setDeadline(expiration, of: node, at: path)
-        return node
     }
-
-    /// Sets the value and the expiration of an existing node, and records the event. `value` is
-    /// `nil` for a refresh, which keeps the current value.
-    private func overwrite(
-        _ action: V2Event.Action, _ path: V2Path, _ node: V2Node, value: Bytes?,
-        _ expiration: WallTime?, _ refresh: Bool, _ now: WallTime
-    ) -> V2Event {
-        let previous = view(of: node, at: path, now: now)
-        if !node.isDirectory {
-            if let value { setValue(value, of: node) }
-            node.modifiedIndex = currentIndex + 1
-        }
-        setDeadline(expiration, of: node, at: path)
-        return commit(action, path, node, previous: previous, refresh: refresh, now)
-    }
-
-    private func remove(
-        _ action: V2Event.Action, _ path: V2Path, _ node: V2Node, _ now: WallTime
-    ) -> V2Event {
-        let previous = view(of: node, at: path, now: now)
-        expiries.removeTree(node)
-        var parent = root
-        var pathBytes = 0
-        for name in path.components {
-            let ownBytes = Self.size(ofChild: name, after: &pathBytes)
-            guard let child = parent.child(name), child !== node else {
-                treeBytes -= ownBytes + Self.size(ofContentOf: node, pathBytes: pathBytes)
-                parent.children?[name] = nil
-                break
-            }
-            parent = child
-        }
-        var event = V2Event(
-            action: action,
-            node: V2NodeView(
-                key: path.bytes, isDirectory: node.isDirectory, modifiedIndex: currentIndex + 1,
-                createdIndex: node.createdIndex),
-            previous: previous, storeIndex: currentIndex + 1)
-        record(&event, removed: node)
-        return event
-    }
-
-    /// Records the event of a node that was already changed.
-    private func commit(
-        _ action: V2Event.Action, _ path: V2Path, _ node: V2Node, previous: V2NodeView?,
-        refresh: Bool = false, _ now: WallTime
-    ) -> V2Event {
-        var event = V2Event(
-            action: action, node: view(of: node, at: path, now: now), previous: previous,
-            storeIndex: currentIndex + 1, isRefresh: refresh)
-        event.node.modifiedIndex = currentIndex + 1
-        record(&event, removed: nil)
-        return event
-    }
-
-    private func record(_ event: inout V2Event, removed: V2Node?) {
-        currentIndex += 1
-        history.append(event)
-        if !event.isRefresh { hub.notify(event, removed: removed) }
-    }
-
-    private func setDeadline(_ expiration: WallTime?, of node: V2Node, at path: V2Path) {
-        if expiration == nil, node.expiration == nil { return }
-        let isPermanent = expiration.map { $0 < Self.expirationMin } ?? true
-        expiries.set(isPermanent ? nil : expiration, of: node, at: path.bytes)
-    }
-
-    // MARK: Conditions
 
     private func rejectReadOnly(_ path: V2Path) throws(V2Error) {
         if readOnlyPaths.contains(path) { throw failure(.rootIsReadOnly, Bytes("/")) }

@@ -10,7 +10,7 @@ package import RuntimeCore
 /// stay equal, including errors and the order of events. Paths are absolute, such as `/1/message`,
 /// and are cleaned here. Expired nodes stay visible until `deleteExpired`.
 ///
-/// Several threads may call `save` and the methods under "Reads" at the same time. All other
+/// Several threads may call the methods under "Reads" at the same time. All other
 /// methods need exclusive access.
 package final class V2Store {
     /// The maximum number of components in a path. etcd has no such limit, but stores every prefix
@@ -19,7 +19,7 @@ package final class V2Store {
     /// As in etcd, times before 2000-01-01T00:00:00Z mean no expiration.
     static let expirationMin = WallTime(unixNanoseconds: 946_684_800_000_000_000)
 
-    var root = V2Node(directoryAt: 0)
+    var root = V2Node(path: Bytes("/"), value: nil, index: 0)
     /// Paths that cannot be written: the root and the namespaces.
     let readOnlyPaths: [V2Path]
     /// The store index: the number of changes so far.
@@ -28,15 +28,36 @@ package final class V2Store {
     private let counts = Locked(V2Statistics())
     var history = V2History()
     var hub = V2WatchHub()
-    var expiries = V2ExpiryHeap()
-    /// The approximate size of the saved nodes below the root.
-    var treeBytes = 0
+    /// The changes that `takeChanges` has not returned yet; `nil` while they are not recorded.
+    var changes: [V2Change]?
+    /// The approximate size of `changes`.
+    package internal(set) var changedBytes = 0
+    /// Deleted directories whose memory `releaseDeleted` has not freed yet.
+    var deleted: [V2Node] = []
 
     /// Creates an empty store with a directory for each namespace, all with index 0.
     package init(namespaces: [String] = ["/0", "/1"]) {
         let paths = namespaces.map { V2Path(Bytes($0)) }
         readOnlyPaths = paths + [V2Path(Bytes("/"))]
-        for path in paths where !path.isRoot { _ = insert(path, lookUp(path), at: 0) }
+        for path in paths where !path.isRoot {
+            root.put(V2Node(path: path.bytes, value: nil, index: 0), at: path.bytes)
+        }
+    }
+
+    package convenience init(_ image: V2Image) {
+        self.init()
+        replace(by: image)
+    }
+
+    /// Replaces the content, ends all watches, and stops recording the changes.
+    package func replace(by image: V2Image) {
+        deleted.append(exchange(&root, with: image.root))
+        currentIndex = image.currentIndex
+        statistics = image.statistics
+        history = image.history
+        changes = nil
+        changedBytes = 0
+        hub.dropAll()
     }
 
     package internal(set) var statistics: V2Statistics {
@@ -44,29 +65,43 @@ package final class V2Store {
         set { counts.withLock { $0 = newValue } }
     }
 
-    package var nextExpiration: WallTime? { expiries.first?.expiration }
     package var watcherCount: Int { hub.count }
+    package var hasDeleted: Bool { !deleted.isEmpty }
+
+    /// Frees the memory of some deleted nodes, in about a millisecond. Freeing a large directory at
+    /// once would take as long as creating it.
+    package func releaseDeleted() {
+        for _ in 0..<4_096 {
+            guard let node = deleted.popLast() else { return }
+            deleted += node.items
+        }
+    }
 
     // MARK: Reads
 
-    /// Returns the node at `path`. Children of directories are always sorted, regardless of
-    /// `sorted`.
+    package var image: V2Image {
+        V2Image(root: root, history: history, currentIndex: currentIndex, statistics: statistics)
+    }
+
+    package var nextExpiration: WallTime? { root.nextExpiration }
+
+    /// The sum of the checksums of the paths and values of the clients' keys (`/1`) and users
+    /// (`/2`). Members compare it, so its computation must never change.
+    package var checksum: UInt32 {
+        ["1", "2"].reduce(0) { $0 &+ (root.child(V2Name(Bytes($1)))?.totals.checksum ?? 0) }
+    }
+
+    /// Returns the node at `path` as it is now.
     ///
     /// - Throws: `keyNotFound` with the first missing path; `notADirectory` if a parent is a file.
-    package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime) throws(V2Error)
-        -> V2Event
-    {
-        let path = V2Path(path)
+    package func find(_ path: Bytes, recursive: Bool) throws(V2Error) -> V2Listing {
         do throws(V2Error) {
-            let node = try existing(path)
+            let node = try existing(V2Path(path))
             counts.withLock { counts in
                 counts.getsSuccess += 1
                 if recursive { counts.recursiveGetsSuccess += 1 }
             }
-            let levels = recursive ? Int.max : 1
-            return V2Event(
-                action: .get, node: view(of: node, at: path, now: now, levels: levels),
-                storeIndex: currentIndex)
+            return V2Listing(node: node, levels: recursive ? .max : 1, storeIndex: currentIndex)
         } catch {
             counts.withLock { counts in
                 counts.getsFail += 1
@@ -76,34 +111,43 @@ package final class V2Store {
         }
     }
 
+    /// Like `find`, but returns the response. Children of directories are always sorted, regardless
+    /// of `sorted`.
+    package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime) throws(V2Error)
+        -> V2Event
+    {
+        try find(path, recursive: recursive).event(now: now)
+    }
+
     /// Returns the value and the modified index of a file, or `nil` if there is no such file. It is
     /// for the server's own use, and is not counted in the statistics.
     package func peek(_ path: Bytes) -> (value: Bytes, modifiedIndex: UInt64)? {
-        let lookup = lookUp(V2Path(path))
-        guard lookup.isComplete, !lookup.node.isDirectory else { return nil }
-        return (lookup.node.value, lookup.node.modifiedIndex)
+        guard let node = lookUp(V2Path(path)).node, !node.isDirectory else { return nil }
+        return (node.value, node.modifiedIndex)
     }
 
     /// Returns the node at `path` with all nodes below it, hidden ones included. Not counted in the
     /// statistics.
     package func tree(at path: Bytes, now: WallTime) -> V2NodeView? {
-        let path = V2Path(path)
-        let lookup = lookUp(path)
-        guard lookup.isComplete else { return nil }
-        return view(of: lookup.node, at: path, now: now, levels: .max, showsHidden: true)
+        lookUp(V2Path(path)).node?.view(now: now, levels: .max, showsHidden: true)
+    }
+
+    /// Returns at least the number of nodes that a read of `path` lists. Not counted in the
+    /// statistics.
+    package func count(at path: Bytes, recursive: Bool) -> Int {
+        guard let node = lookUp(V2Path(path)).node else { return 0 }
+        return recursive || node.hasGroups ? Int(node.totals.count) : node.items.count
     }
 
     /// Whether there is a directory at `path`. Not counted in the statistics.
     package func isDirectory(_ path: Bytes) -> Bool {
-        let lookup = lookUp(V2Path(path))
-        return lookup.isComplete && lookup.node.isDirectory
+        lookUp(V2Path(path)).node?.isDirectory == true
     }
 
     /// Whether there is a directory at `path` with at least one node, hidden ones included. Not
     /// counted in the statistics.
     package func hasNodes(below path: Bytes) -> Bool {
-        let lookup = lookUp(V2Path(path))
-        return lookup.isComplete && lookup.node.children?.isEmpty == false
+        lookUp(V2Path(path)).node?.items.isEmpty == false
     }
 
     // MARK: Watches
@@ -149,14 +193,15 @@ package final class V2Store {
 
     // MARK: Lookup
 
-    /// The result of a path lookup.
+    /// The result of a path lookup. It has no parent of the node, because a write would then have
+    /// to copy the parent's children.
     struct Lookup {
-        /// The last existing node of the path.
-        let node: V2Node
-        /// The length of that node's path within the requested path.
+        /// The requested node, if it exists.
+        var node: V2Node?
+        /// The length of the path of the last existing node on the way.
         let end: Int
-        /// Whether `node` is the requested one.
-        let isComplete: Bool
+        /// Whether that node is a file, although the path continues.
+        var isBelowFile = false
     }
 
     func lookUp(_ path: V2Path) -> Lookup {
@@ -165,72 +210,30 @@ package final class V2Store {
         var end = components.end
         while let name = components.next() {
             guard let child = node.child(name) else {
-                return Lookup(node: node, end: end, isComplete: false)
+                return Lookup(end: end, isBelowFile: !node.isDirectory)
             }
             node = child
             end = components.end
         }
-        return Lookup(node: node, end: end, isComplete: true)
+        return Lookup(node: node, end: end)
     }
 
-    /// Returns the error for an incomplete `lookup` of `path`.
+    /// Returns the error for a `lookup` of `path` that has found no node.
     func absence(_ path: V2Path, _ lookup: Lookup) -> V2Error {
-        if !lookup.node.isDirectory { return fileInTheWay(path, lookup) }
+        if lookup.isBelowFile { return failure(.notADirectory, path.bytes.prefix(lookup.end)) }
         var end = lookup.end + 1
         while end < path.bytes.count, path.bytes[end] != V2Path.slash { end += 1 }
         return failure(.keyNotFound, path.bytes.prefix(end))
     }
 
-    func fileInTheWay(_ path: V2Path, _ lookup: Lookup) -> V2Error {
-        failure(.notADirectory, path.bytes.prefix(lookup.end))
-    }
-
     func existing(_ path: V2Path) throws(V2Error) -> V2Node {
         let lookup = lookUp(path)
-        guard lookup.isComplete else { throw absence(path, lookup) }
-        return lookup.node
+        guard let node = lookup.node else { throw absence(path, lookup) }
+        return node
     }
 
     func failure(_ code: V2Error.Code, _ cause: Bytes) -> V2Error {
         V2Error(code, cause: UTF8Text.repaired(cause), index: currentIndex)
-    }
-
-    /// Creates a directory at `path` and missing parent directories, all with `index`.
-    ///
-    /// `lookup` of `path` must have ended at a directory. Names share the storage of `path`.
-    func insert(_ path: V2Path, _ lookup: Lookup, at index: UInt64) -> V2Node {
-        var node = lookup.node
-        var missing = V2PathComponents(path.bytes, from: lookup.end)
-        var pathBytes = path.bytes.prefix(lookup.end).escapedCount
-        while let name = missing.next() {
-            treeBytes += Self.size(ofChild: name, after: &pathBytes)
-            let child = V2Node(directoryAt: index)
-            node.children?[name] = child
-            node = child
-        }
-        return node
-    }
-
-    // MARK: Views
-
-    /// Returns `node` with its value and `levels` levels of visible children.
-    func view(
-        of node: V2Node, at path: V2Path, now: WallTime, levels: Int = 0, showsHidden: Bool = false
-    ) -> V2NodeView {
-        var view = V2NodeView(
-            key: path.bytes, value: node.isDirectory ? nil : node.value,
-            isDirectory: node.isDirectory, expiration: node.expiration,
-            ttl: node.expiration.map { Self.secondsLeft(until: $0, from: now) } ?? 0,
-            modifiedIndex: node.modifiedIndex, createdIndex: node.createdIndex)
-        guard levels > 0, let children = node.children, !children.isEmpty else { return view }
-        view.nodes.reserveCapacity(children.count)
-        for (name, child) in node.sortedChildren where showsHidden || !name.isHidden {
-            view.nodes.append(
-                self.view(
-                    of: child, at: path.appending(name), now: now, levels: levels - 1,
-                    showsHidden: showsHidden))
-        }
-        return view
     }
 
     /// Returns the seconds until `expiration`, rounded up. The result is zero or negative for an
@@ -241,5 +244,20 @@ package final class V2Store {
         if overflow { return (expiration < now ? Int64.min : Int64.max) / 1_000_000_000 }
         let (seconds, rest) = difference.quotientAndRemainder(dividingBy: 1_000_000_000)
         return rest > 0 ? seconds + 1 : seconds
+    }
+}
+
+/// A node that a read has found. It is independent of the store, so a long list is made without
+/// delaying writes.
+package struct V2Listing: Sendable {
+    let node: V2Node
+    let levels: Int
+    let storeIndex: UInt64
+
+    /// Returns the response, which has the children of a directory unless `isShallow`.
+    package func event(now: WallTime, isShallow: Bool = false) -> V2Event {
+        V2Event(
+            action: .get, node: node.view(now: now, levels: isShallow ? 0 : levels),
+            storeIndex: storeIndex)
     }
 }

@@ -1,6 +1,7 @@
 //  Snapshot files `{term}-{index}.snap`: an encoded Raft snapshot with a checksum.
 
 package import EtcdProto
+import Protobuf
 package import Raft
 package import RuntimeCore
 
@@ -12,6 +13,8 @@ package final class Snapshotter {
     private static let databaseSuffix = ".snap.db"
     /// The prefix of incomplete files, which etcd also removes.
     private static let temporaryPrefix = "tmp"
+    /// The bytes between two fsyncs of a file that is written in parts.
+    private static let syncBytes = 4 << 20
 
     private let fileSystem: any FileSystem
     let directory: String
@@ -49,18 +52,64 @@ package final class Snapshotter {
 
     /// Writes a snapshot file whose content `encode` has already produced.
     package func save(_ file: [UInt8], of metadata: SnapshotMetadata) throws(WALError) {
-        let name = HexPair.text(
+        try Snapshotter.write(metadata, to: directory, in: fileSystem, temporary: "") {
+            output throws(FileError) in try output.write(file, at: 0)
+        }
+        try noteSaved(metadata)
+    }
+
+    /// Writes the same file as `save`, from data in parts, of which it holds one at a time. Any
+    /// thread may call it. The owner of the directory must then call `noteSaved`.
+    ///
+    /// - Parameter data: read three times, because the file begins with its length and checksum.
+    package static func save(
+        _ data: some Sequence<[UInt8]>, of metadata: SnapshotMetadata, to directory: String,
+        in fileSystem: any FileSystem
+    ) throws(WALError) {
+        let count = data.reduce(0) { $0 + $1.count }
+        var (head, tail): ([UInt8], [UInt8]) = ([], [])
+        head.appendHeader(1, count: count)
+        Snapshot(metadata: metadata, data: .empty).encode(into: &tail)
+        let crc = data.reduce(CRC32C.checksum(Bytes(head))) { CRC32C.extend($0, with: Bytes($1)) }
+        var envelope: [UInt8] = []
+        envelope.appendField(1, UInt64(CRC32C.extend(crc, with: Bytes(tail))))
+        envelope.appendHeader(2, count: head.count + count + tail.count)
+        try write(metadata, to: directory, in: fileSystem, temporary: "-parts") {
+            file throws(FileError) in
+            try file.write(envelope + head, at: 0)
+            var offset = envelope.count + head.count
+            for part in data {
+                try file.write(part, at: offset)
+                // One fsync of the whole file would delay those of the WAL.
+                if offset % syncBytes + part.count >= syncBytes { try file.sync() }
+                offset += part.count
+            }
+            try file.write(tail, at: offset)
+        }
+    }
+
+    /// Takes over a file that has been written. The caller must record the snapshot in the WAL
+    /// before the next `purge`.
+    package func noteSaved(_ metadata: SnapshotMetadata) throws(WALError) {
+        if !isDirectoryDurable {
+            try withFileErrors { () throws(FileError) in try fileSystem.syncAncestors(of: directory)
+            }
+            isDirectoryDurable = true
+        }
+        newestInLog = HexPair.text(
             metadata.term.rawValue, metadata.index.rawValue, suffix: Snapshotter.suffix)
-        let temporary =
-            "\(directory)/\(Snapshotter.temporaryPrefix)-\(name.dropLast(Snapshotter.suffix.count))"
+    }
+
+    /// - Parameter ending: ends the name of the temporary file.
+    private static func write(
+        _ metadata: SnapshotMetadata, to directory: String, in fileSystem: any FileSystem,
+        temporary ending: String, content: (any File) throws(FileError) -> Void
+    ) throws(WALError) {
+        let name = HexPair.text(metadata.term.rawValue, metadata.index.rawValue, suffix: "")
+        let temporary = "\(directory)/\(temporaryPrefix)-\(name)\(ending)"
         do throws(FileError) {
             try fileSystem.replaceAtomically(
-                "\(directory)/\(name)", temporary: temporary, with: file, permissions: 0o600)
-            if !isDirectoryDurable {
-                try fileSystem.syncAncestors(of: directory)
-                isDirectoryDurable = true
-            }
-            newestInLog = name
+                "\(directory)/\(name)\(suffix)", temporary: temporary, permissions: 0o600, content)
         } catch {
             _ = try? fileSystem.remove(temporary)
             throw WALError(error)

@@ -240,7 +240,7 @@ package struct DataDirectoryInspection {
 
     private mutating func readContent(_ backend: Backend, _ found: inout Database) {
         found.applied = DatabaseRecords.appliedIndex(in: backend)
-        if let corruption = V2KeysRecords.corruption(in: backend) {
+        if let corruption = SavedV2Keys.corruption(in: backend) {
             add(.note, found.path, "\(corruption); the member cannot use these keys")
         }
         do throws(MVCCError) {

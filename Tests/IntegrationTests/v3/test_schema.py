@@ -52,7 +52,8 @@ ADDED = {
 # In the following lists, an entry stands for all lines that begin with its words.
 OURS_ONLY = [
     "etcdswift.LeaseTimes", "etcdswift.LeaseTimes.Remaining", "etcdswift.LeaseTimesRequest", "etcdswift.RenewalBatch",
-    "etcdswift.RevisionTime", "etcdswift.RevisionTimes", "ArchiveSegment", "V2KeysEntry", "V2KeysRecords",
+    "etcdswift.RevisionTime", "etcdswift.RevisionTimes", "ArchiveSegment", "V2KeysEntry", "V2KeysHeader",
+    "V2Change", "SavedV2Keys",
     # These read or carry the messages of other types.
     "EntryPayload", "MessageReader", "bytes"]
 ETCD_ONLY = [

@@ -29,17 +29,14 @@ struct ReceivedV2KeysTests {
                 Bytes("/1/a"), isDirectory: false, value: Bytes(value), expiration: nil,
                 refresh: false, now: Self.epoch)
         }
-        var records = V2KeysRecords()
-        records.save(state, at: index, 1, in: backend)
+        try state.copy(at: index, 1).save(in: backend)
         DatabaseRecords.setApplied(applied, 1, ConfState(), in: backend)
         try backend.commit()
     }
 
     private func value(in backend: Backend) throws -> String? {
-        guard let record = try V2KeysRecords.load(from: backend) else { return nil }
-        let store = V2Store()
-        try store.recover(record.store)
-        return store.peek(Bytes("/1/a"))?.value.text
+        try SavedV2Keys.load(from: backend).flatMap { V2Store($0.image).peek(Bytes("/1/a")) }?.value
+            .text
     }
 
     @Test(
@@ -64,7 +61,7 @@ struct ReceivedV2KeysTests {
                 applied: 50, in: received)
         }
         received.close()
-        try V2KeysRecords.keep(of: present, in: Self.received)
+        try SavedV2Keys.load(from: present)?.keep(in: Self.received, replacing: present)
         received = try open()
         #expect(try value(in: received) == expected)
     }
@@ -74,14 +71,14 @@ struct ReceivedV2KeysTests {
         let backend = emptyV3State(on: SimulatedDisk()).backend
         for index: UInt64 in [39, 41] {
             try save("v", lastChange: 20, index: LogIndex(index), applied: 40, in: backend)
-            #expect(throws: V2KeysCorruption.self) { _ = try V2KeysRecords.keys(in: backend) }
+            #expect(throws: V2KeysCorruption.self) { _ = try SavedV2Keys.keys(in: backend) }
         }
         try save("v", lastChange: 20, index: 40, applied: 40, in: backend)
-        #expect(try V2KeysRecords.keys(in: backend)?.count == 1)
-        var record = try #require(try V2KeysRecords.load(from: backend))
+        #expect(try SavedV2Keys.keys(in: backend)?.count == 1)
+        var record = try #require(try SavedV2Keys.load(from: backend))
         record.status.outdate()
-        V2KeysRecords.put(record, in: backend)
-        #expect(throws: V2KeysCorruption.self) { _ = try V2KeysRecords.keys(in: backend) }
+        try record.save(in: backend)
+        #expect(throws: V2KeysCorruption.self) { _ = try SavedV2Keys.keys(in: backend) }
     }
 
     @Test("a flipped bit in the saved status is noticed")
@@ -93,7 +90,7 @@ struct ReceivedV2KeysTests {
             var status = intact
             status[bit / 8] ^= UInt8(1) << (bit % 8)
             backend.put(V2KeysRecords.bucket, key: Bytes("status"), value: Bytes(status))
-            #expect(throws: V2KeysCorruption.self) { _ = try V2KeysRecords.load(from: backend) }
+            #expect(throws: V2KeysCorruption.self) { _ = try SavedV2Keys.load(from: backend) }
         }
     }
 
@@ -101,7 +98,7 @@ struct ReceivedV2KeysTests {
     func unreadableCopy() {
         var member = V2Member()
         member.apply(.version37, .put("a", "1"), .suspend)
-        let truncated = Bytes(Array(member.state.save().dropLast(10)))
+        let truncated = Bytes(Array(member.state.image.save().dropLast(10)))
         for store in [truncated, Bytes(Gzip.compressed(truncated))] {
             member.apply(.v2Keys(.content(store: store, term: 1)))
         }
@@ -113,9 +110,8 @@ struct ReceivedV2KeysTests {
 
     @Test("an empty copy in a downgraded cluster is not current", arguments: [true, false])
     func loweredCluster(hasKeys: Bool) throws {
-        let store = V2Store()
         let member = Member(id: 1, peerURLs: ["http://a:1"])
-        try store.recover(ClusterRecords.saved(Cluster(members: [member], version: "3.5.0")))
+        let store = V2Store(ClusterRecords.image(of: Cluster(members: [member], version: "3.5.0")))
         if hasKeys {
             _ = try store.set(
                 Bytes("/1/a"), isDirectory: false, value: Bytes("v"), expiration: nil,
@@ -123,7 +119,7 @@ struct ReceivedV2KeysTests {
         }
         let state = V2State()
         let metadata = SnapshotMetadata(index: 5, term: 1)
-        _ = try state.restore(Snapshot(metadata: metadata, data: Bytes(store.save()))).get()
+        _ = try state.restore(Snapshot(metadata: metadata, data: Bytes(store.image.save()))).get()
         #expect(state.isCurrent)
         state.rejectMembershipOnly(at: 5)
         #expect(state.isCurrent == hasKeys)
@@ -132,8 +128,7 @@ struct ReceivedV2KeysTests {
     @Test("records keep their indexes when a member restarts before names are published")
     func unpublishedNames() throws {
         var member = Member(id: 1, peerURLs: ["http://a:1"])
-        let store = V2Store()
-        try store.recover(ClusterRecords.saved(Cluster(members: [member])))
+        let store = V2Store(ClusterRecords.image(of: Cluster(members: [member])))
         let index = store.currentIndex
         // The name comes from the bootstrap entry.
         member.name = "a"

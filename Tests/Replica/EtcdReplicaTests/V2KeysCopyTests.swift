@@ -20,7 +20,7 @@ import Testing
 private struct Peers: PeerConnectivity {
     var keys: [MemberID: PeerV2Keys]
 
-    func activeSince(_ id: MemberID) -> Instant? { nil }
+    func activeSince(_ id: MemberID) -> Instant? { keys[id].map { _ in Instant(nanoseconds: 0) } }
     func link(to id: MemberID) -> PeerLink? { nil }
     func release(of id: MemberID) -> SemanticVersion? { nil }
     func lineage(of id: MemberID) -> LineageID? { nil }
@@ -42,7 +42,7 @@ struct V2KeysCopyTests {
     /// Restores the database of a member that has written the key `a` in a cluster of this version,
     /// and returns the disk, the record of the backup, and the keys in the first snapshot.
     private func restoredDisk(version: String) throws -> (
-        SimulatedDisk, (status: V2KeysStatus, store: Bytes), inSnapshot: V2State
+        SimulatedDisk, SavedV2Keys, inSnapshot: V2State
     ) {
         var member = V2Member()
         let disk = member.fixture.disk
@@ -51,7 +51,7 @@ struct V2KeysCopyTests {
         member.apply(.clusterVersionSet(version), write, .suspend, term: 2)
         member.send(.stop)
         let record = try #require(
-            try V2KeysRecords.load(unlocked: directory.database, in: disk))
+            try SavedV2Keys.load(unlocked: directory.database, in: disk))
         let corruption = try Bootstrap.restore(
             directory, in: disk, localID: 8, initialMembers: newMembers, revisionBump: 0)
         #expect(corruption == nil)
@@ -63,7 +63,7 @@ struct V2KeysCopyTests {
 
     /// Starts the apply role with these keys of the first snapshot, after a change of the database.
     private func start(
-        _ state: V2State, on disk: SimulatedDisk, change: (Backend) -> Void = { _ in }
+        _ state: V2State, on disk: SimulatedDisk, change: (Backend) throws -> Void = { _ in }
     )
         throws
     {
@@ -73,7 +73,7 @@ struct V2KeysCopyTests {
         )
         let backend = try Backend.open(
             path: directory.database, in: disk, buckets: V3State.buckets, settings: .init())
-        change(backend)
+        try change(backend)
         try backend.commit()
         backend.close()
         let v3State = try Bootstrap.openV3State(
@@ -110,11 +110,27 @@ struct V2KeysCopyTests {
             data: ClusterRecords.saved(Cluster(members: newMembers)))
         _ = try state.restore(snapshot).get()
         try start(state, on: disk) { backend in
-            V2KeysRecords.put(record, in: backend)
+            try record.save(in: backend)
             DatabaseRecords.setApplied(applied, applied > 2 ? 2 : 1, confState, in: backend)
         }
         #expect(state.isWritable && state.peek(Bytes("/1/a")) == nil)
         #expect(state.peek(Bytes("/0/members/8/raftAttributes")) != nil)
+    }
+
+    @Test("a member without a current copy makes its backup last, and a restore warns of it")
+    func outdatedBackup() throws {
+        var member = V2Member()
+        member.apply(.version37, .put("a", "1"))
+        member.lead(in: 1)
+        let replica = member.fixture.replica
+        #expect(replica.backupSlot { _ in true }?.position == 0)
+        member.state.updateStatus { $0.outdate() }
+        #expect(replica.backupSlot { _ in true }?.position == 1)
+        member.send(.stop)
+        let warning = try Bootstrap.restore(
+            directory, in: member.fixture.disk, localID: 8, initialMembers: newMembers,
+            revisionBump: 0)
+        #expect(warning?.description.contains("no current copy") == true)
     }
 
     @Test("the Raft log of a copied database contains its last v2 requests")
@@ -137,9 +153,8 @@ struct V2KeysCopyTests {
         #expect(try Bootstrap.replay(directory, into: copy, in: disk).last == 4)
         let backend = try Backend.openReadOnly(path: copy, in: disk, buckets: V3State.buckets)
         defer { backend.close() }
-        let record = try #require(try V2KeysRecords.load(from: backend))
-        let store = V2Store()
-        try store.recover(record.store)
+        let record = try #require(try SavedV2Keys.load(from: backend))
+        let store = V2Store(record.image)
         #expect(store.peek(Bytes("/1/a"))?.value == Bytes("1"))
         #expect(store.peek(Bytes("/1/b"))?.value == Bytes("2"))
         #expect(record.status.index == 4 && record.status.isCurrent)
@@ -149,10 +164,11 @@ struct V2KeysCopyTests {
 
     private func check(
         _ peers: [MemberID: PeerV2Keys], suspended: Bool, leads: Bool = true,
-        isInUse: Bool = true, isCurrent: Bool = true, servesV2: Bool = true
+        isInUse: Bool = true, isCurrent: Bool = true, servesV2: Bool = true, voters: UInt64 = 3,
+        failedSnapshots: Int = 0
     ) throws -> [String] {
         let fixture = ReplicaFixture(
-            members: (1...3).map { Member(id: MemberID($0), peerURLs: ["http://\($0):1"]) },
+            members: (1...voters).map { Member(id: MemberID($0), peerURLs: ["http://\($0):1"]) },
             servesV2: servesV2)
         let replica = fixture.replica
         let handler = RequestHandler(
@@ -160,7 +176,11 @@ struct V2KeysCopyTests {
             pools: BlockingWorkPools(ImmediatePool()), connectivity: Peers(keys: peers))
         fixture.replica.members.update { $0.version = "3.7.0" }
         #expect((handler.v2.writeError != nil) == peers.values.contains(.unsupported))
-        if isInUse { replica.v2State.noteKeysEntry(at: 1) }
+        if isInUse {
+            replica.v2State.noteKeysEntry(at: 1)
+            replica.v2State.updateStatus { $0.lastChange = 1 }
+        }
+        replica.status.failedV2Snapshots.withLock { $0[2] = failedSnapshots }
         if !isCurrent { replica.v2State.updateStatus { $0.outdate() } }
         if suspended { fixture.replica.v2State.updateStatus { $0.suspension = "test" } }
         if leads {
@@ -175,6 +195,37 @@ struct V2KeysCopyTests {
             if case .normal(let data) = proposal.payload { try payload(data) } else { nil }
         }
             + fixture.apply.messages.map { _ in "copy" }
+            + fixture.consensus.messages.compactMap { message in
+                switch message {
+                case .replaceV2Keys(let follower): "snapshot for \(follower)"
+                case .transferLeadership(let successor): "transfer to \(successor)"
+                default: nil
+                }
+            }
+    }
+
+    @Test("one lost copy does not suspend the keys, also while another member is down")
+    func lostCopy() throws {
+        let current = PeerV2Keys.stored(lastChange: 5, isCurrent: true)
+        let lost = PeerV2Keys.stored(lastChange: 0, isCurrent: false)
+        func steps(_ peers: [MemberID: PeerV2Keys], leads: Bool, voters: UInt64 = 3) throws
+            -> [String]
+        {
+            try check(peers, suspended: false, leads: leads, isCurrent: false, voters: voters)
+        }
+        #expect(try steps([2: current, 3: current], leads: false).isEmpty)
+        #expect(try steps([2: current], leads: false).isEmpty)
+        #expect(try steps([:], leads: false).isEmpty, "no member has reported yet")
+        #expect(try steps([2: lost], leads: true).isEmpty, "member 3 would delay the copy")
+        #expect(try steps([3: current], leads: true) == ["transfer to 3"])
+        #expect(try check([2: lost, 3: current], suspended: false) == ["snapshot for 2"])
+        #expect(try check([2: lost], suspended: false, failedSnapshots: 2) == ["snapshot for 2"])
+        #expect(
+            try check([2: lost, 3: current], suspended: false, failedSnapshots: 2)
+                == ["suspend: 2 has no current copy of them"])
+        let suspension = ["suspend: 1 has no current copy of them"]
+        #expect(try steps([2: lost, 3: lost], leads: true) == suspension)
+        #expect(try steps([2: current], leads: false, voters: 2) == suspension)
     }
 
     @Test("every member suspends the keys when it knows a member without them")
@@ -248,8 +299,7 @@ struct V2KeysCopyTests {
                 if case .log(.saveSnapshot(let snapshot)) = output { snapshot } else { nil }
             }.first)
         #expect(snapshot.metadata.index == 4)
-        let store = V2Store()
-        try store.recover(snapshot.data)
+        let store = V2Store(try V2Image(saved: snapshot.data))
         #expect(ClusterRecords.isMembershipOnly(store) && !ClusterRecords.hasKeys(store))
         #expect(closedLogs(member.apply(.put("a", "2"))).isEmpty)
         // From a member that lags behind.

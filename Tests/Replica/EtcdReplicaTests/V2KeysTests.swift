@@ -85,6 +85,32 @@ struct V2KeysTests {
         #expect(times == [2_000, 2_500])
     }
 
+    @Test("very many expired keys are deleted in parts, without a pause between them")
+    func partsOfExpiration() throws {
+        var member = V2Member()
+        member.apply(.version37)
+        let (count, now) = (PeriodicProposals.expiriesPerEntry, ManualClock.start.wall)
+        member.apply(
+            (1...count + 10).map { number in
+                let request = V2Request(
+                    method: .put, path: Bytes("/1/\(number)"),
+                    expiration: now.unixNanoseconds - Int64(number))
+                return .v3(.v2Keys(.request(request)), at: LogIndex(UInt64(number) + 1))
+            })
+        member.lead(in: 1)
+        var outputs = run(&member.role, at: 1_000)
+        var expired: [UInt64] = []
+        while case .consensus(.propose(let proposal))? = outputs.last(where: {
+            (try? proposals([$0])) == ["entry"]
+        }), case .normal(let data) = proposal.payload {
+            let index = member.fixture.replica.status.applied.next
+            outputs = run(
+                &member.role, at: 1_000, [.entries([Entry(term: 1, index: index, data: data)])])
+            expired.append(member.state.statistics.expireCount)
+        }
+        #expect(expired == [UInt64(count), UInt64(count + 10)])
+    }
+
     // MARK: restarts
 
     @Test("a restarted member does not repeat requests that its database contains")
@@ -131,9 +157,9 @@ struct V2KeysTests {
         let content = member.content
         member.send(.stop)
         let backend = emptyV3State(on: member.fixture.disk).backend
-        #expect(V2KeysRecords.corruption(in: backend) == nil)
+        #expect(SavedV2Keys.corruption(in: backend) == nil)
         backend.put(V2KeysRecords.bucket, key: Bytes([0, 0, 0, 2]), value: Bytes("damaged"))
-        #expect(V2KeysRecords.corruption(in: backend) != nil)
+        #expect(SavedV2Keys.corruption(in: backend) != nil)
         try backend.commit()
         backend.close()
         var restarted = V2Member(on: member.fixture.disk)
@@ -145,7 +171,6 @@ struct V2KeysTests {
     @Test("a store that has become smaller leaves no chunks")
     func chunks() throws {
         let backend = emptyV3State().backend
-        var records = V2KeysRecords()
         var counts: [Int] = []
         for size in [300_000, 10, 70_000] {
             let state = V2State()
@@ -155,13 +180,13 @@ struct V2KeysTests {
                     value: Bytes([UInt8](repeating: 65, count: size)), unique: false,
                     expiration: nil, now: ManualClock.start.wall)
             }
-            records.save(state, at: 7, 1, in: backend)
-            let loaded = try #require(try V2KeysRecords.load(from: backend))
-            #expect(loaded.store == Bytes(state.save()))
+            try state.copy(at: 7, 1).save(in: backend)
+            let loaded = try #require(try SavedV2Keys.load(from: backend))
+            #expect(loaded.image.save() == state.image.save())
             #expect(loaded.status.index == 7 && loaded.status.lastChange.rawValue == UInt64(size))
             var count = 0
-            backend.scan(V2KeysRecords.bucket, from: .empty, to: nil) { _, _ in
-                count += 1
+            backend.scan(V2KeysRecords.bucket, from: .empty, to: nil) { _, value in
+                count += value.count
                 return true
             }
             counts.append(count)
@@ -238,10 +263,20 @@ struct V2KeysTests {
         #expect(leader.content == other.content)
     }
 
+    @Test("a member with the leader's keys does not read them again", arguments: [true, false])
+    func equalContent(isCurrent: Bool) {
+        var member = V2Member()
+        member.apply(.version37, .put("a", "1"), .suspend)
+        let digest = member.state.digest
+        if !isCurrent { member.state.updateStatus { $0.outdate() } }
+        member.apply(.v2Keys(.content(store: Bytes("unreadable"), term: 1, digest: digest)))
+        #expect(member.state.isWritable == isCurrent)
+    }
+
     /// Runs the leader's attempt up to the entry.
     private func contentProposal(of leader: inout V2Member) -> Bytes? {
         let work = leader.send(.proposeV2KeysContent).compactMap { output in
-            if case .background(let work) = output { work } else { nil }
+            if case .encodeSnapshot(let work) = output { work } else { nil }
         }
         guard work.count == 1 else { return nil }
         return leader.send(work[0]()).compactMap { output -> Bytes? in
@@ -282,7 +317,8 @@ struct V2KeysTests {
         #expect(member.state.peek(Bytes("/1/a")) == Bytes("1"))
         let source = V2Member()
         let content = Entry.v3(
-            .v2Keys(.content(store: Bytes(Gzip.compressed(Bytes(source.state.save()))), term: 1)),
+            .v2Keys(
+                .content(store: Bytes(Gzip.compressed(Bytes(source.state.image.save()))), term: 1)),
             at: index.next.next)
         member.send(.entries([content]))
         #expect(member.state.isWritable && member.state.lastChange == 11)

@@ -24,12 +24,13 @@ struct V2Member {
     var state: V2State { fixture.replica.v2State }
     /// The saved store without its statistics, which include reads.
     var content: Substring {
-        let text = String(decoding: state.save(), as: UTF8.self)
+        let text = String(decoding: state.image.save(), as: UTF8.self)
         return text[..<(text.firstRange(of: ",\"Stats\":")?.lowerBound ?? text.endIndex)]
     }
 
-    init(on disk: SimulatedDisk = SimulatedDisk()) {
-        fixture = ReplicaFixture(disk: disk)
+    init(on disk: SimulatedDisk = SimulatedDisk(), settings: V3State.Settings = V3State.Settings())
+    {
+        fixture = ReplicaFixture(disk: disk, settings: settings)
         let membership = fixture.replica.members.snapshot
         fixture.replica.v2State.change { ClusterRecords.match(membership, in: $0) }
         role = fixture.replica.makeApplyRole(v3: fixture.v3)
@@ -68,7 +69,7 @@ struct V2Member {
     /// Stops the member, and starts it again with another Raft log if one is given.
     mutating func restart(log: [Entry]? = nil) {
         send(.stop)
-        var next = V2Member(on: fixture.disk)
+        var next = V2Member(on: fixture.disk, settings: fixture.v3.settings)
         next.apply(log ?? self.log)
         self = next
     }

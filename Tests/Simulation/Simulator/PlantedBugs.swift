@@ -6,6 +6,7 @@ import EtcdMVCC
 import EtcdProto
 import EtcdReplica
 import EtcdStateMachine
+import EtcdV2Store
 import EtcdWAL
 import Raft
 import RuntimeCore
@@ -95,7 +96,7 @@ extension SimulatedCluster {
             member.release.program == .etcdSwift
         else { return }
         let metadata = SnapshotMetadata(index: member.diskSnapshot, term: 0)
-        _ = keys.restore(Snapshot(metadata: metadata, data: Bytes(keys.save()))) { _ in }
+        _ = keys.restore(Snapshot(metadata: metadata, data: Bytes(keys.image.save()))) { _ in }
     }
 
     /// Plants bugs in the outputs of the apply role of `member`.

@@ -438,6 +438,10 @@ final class SimulatedCluster {
         let isKill = random.oneIn(3)
         trace.add(time.now, member.number, "\(isKill ? "is killed" : "loses power") \(moment)")
         occurrences[isKill ? .kill : .powerLoss] += 1
+        if let process = member.process, process.roles.apply.isSavingV2Keys {
+            let isOld = !process.replica.members.clusterRelease.hasV2KeysEntries
+            occurrences[isOld ? .crashInOldV2Save : .crashInV2Save] += 1
+        }
         if isKill { member.kill() } else { member.losePower() }
         if isKill { refuseConnections(to: member) }
     }

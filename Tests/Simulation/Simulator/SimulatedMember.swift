@@ -410,6 +410,9 @@ final class SimulatedMember {
         settings.indexSaveMilliseconds = plan.kv.indexSaveMilliseconds
         settings.indexChangesMin = plan.kv.indexChangesMin
         settings.indexStepBytes = 100
+        if plan.kv.savesV2Slowly, release.program == .etcdSwift {
+            settings.v2Saving = V2KeysRecords.Settings(stepBytes: 1_500, growthFactor: 0)
+        }
         settings.scrubMilliseconds = plan.corruption?.scrubMilliseconds ?? 0
         return settings
     }
@@ -418,12 +421,14 @@ final class SimulatedMember {
     func stop() {
         diskFaults.cancel()
         guard let process else { return kill() }
-        var inputs: [WALInput] = []
-        var written: [WALOutput] = []
+        var (inputs, written, outputs): ([WALInput], [WALOutput], [ApplyOutput]) = ([], [], [])
         process.mailboxes.log.drain(into: &inputs)
-        process.roles.log.run(inputs + [.close], now: clock.now(), outputs: &written)
-        var replies: [ApplyOutput] = []
-        process.roles.apply.run([.stop], now: clock.now(), outputs: &replies)
+        process.roles.apply.run([.stopping], now: clock.now(), outputs: &outputs)
+        for case .log(let input) in outputs.compactMap({ try? release.translate($0) }) {
+            inputs.append(input)
+        }
+        process.roles.log.run(inputs, now: clock.now(), outputs: &written)
+        process.roles.apply.run([.stop], now: clock.now(), outputs: &outputs)
         kill()
     }
 

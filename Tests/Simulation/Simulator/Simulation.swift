@@ -112,6 +112,11 @@ package struct Simulation {
         if plan.releases.kind == .mixed { planReleaseChange() }
         while cluster.time.now < end, try step(until: end) {}
         try heal()
+        // A member whose program is being replaced starts a little later.
+        let started = cluster.time.now + 5_000_000_000
+        while plan.releases.kind == .mixed, !cluster.hasStarted(\.isRunning),
+            cluster.time.now < started, try stepQuietly(until: started)
+        {}
         if cluster.hasLostLastRemoval {
             cluster.trace.add(cluster.time.now, nil, "the last member needs --force-new-cluster")
             try workload.checkLinearizable()
@@ -194,6 +199,7 @@ package struct Simulation {
             return
         }
         let victim = running[random.below(running.count)]
+        if plan.losesV2Keys { loseV2Keys(of: victim) }
         switch random.below(8) {
         case 0, 1:
             if plan.crashes {

@@ -101,6 +101,8 @@ package struct KVPlan: Sendable {
     package var defragments: Bool
     /// The database file shrinks however little of it is free.
     package var shrinks = false
+    /// The v2 keys are saved in many steps, and again after every change.
+    package var savesV2Slowly = false
     /// The key index is saved after so many changes, or practically never.
     package var indexChangesMin = 1_000_000
     package var indexSaveMilliseconds: UInt64 = 300
@@ -142,7 +144,7 @@ package struct KVPlan: Sendable {
         "kv=\(clients)+\(watchers) keys=\(registers)+\(keys)/\(valueBytesMax) txn=\(transacts) "
             + "delete=\(deletes) lease=\(leases)/\(minimumLeaseSeconds)s compact=\(compacts)/"
             + "\(compactionBatch) defragment=\(defragments) shrink=\(shrinks) "
-            + "index=\(indexChangesMin)/\(indexSaveMilliseconds)ms "
+            + "index=\(indexChangesMin)/\(indexSaveMilliseconds)ms slowV2=\(savesV2Slowly) "
             + "local=\(readsLocally) old=\(readsOldRevisions) slow=\(slowReaders) auth=\(usesAuth) "
             + "commit=\(commitMilliseconds)ms/\(commitOperations) large=\(writesLargeValues)"
     }
@@ -184,6 +186,8 @@ package struct SimulationPlan: Sendable {
     package var addsLearners = false
     package var transfersLeadership: Bool
     package var usesTTL: Bool
+    /// One member's copy of the v2 keys stops being current.
+    var losesV2Keys = false
     package var kv: KVPlan
     package var releases = ReleasePlan(kind: .undecided)
     var joining: JoiningPlan?
@@ -291,6 +295,8 @@ package struct SimulationPlan: Sendable {
         if random.oneIn(8) { pauseLeadersOfLeases() }
         reportsRefusals = !random.oneIn(4)
         interruptions.resetsConnections = random.oneIn(kv.prefersLeases ? 2 : 5)
+        kv.savesV2Slowly = clientCount > 0 && kv.shrinks
+        losesV2Keys = clientCount > 0
         // With a few kilobytes for the Raft log, most late followers get entries from the WAL.
         if !kv.writesLargeValues, random.oneIn(2) {
             memoryBytes = [64 << 10, 256 << 10][random.below(2)]

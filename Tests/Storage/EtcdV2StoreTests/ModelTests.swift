@@ -32,6 +32,8 @@ struct ModelTests {
 private struct ModelRun {
     var random: RandomSource
     var store = V2Store()
+    /// Repeats the recorded changes of `store`.
+    var follower = V2Store()
     var model = Model()
     var watch: V2WatchID
     var now: Int64 = 0
@@ -40,6 +42,7 @@ private struct ModelRun {
 
     init(seed: UInt64) {
         random = RandomSource(seed: seed)
+        store.recordChanges()
         watch = V2WatchID.everything(in: store)
     }
 
@@ -72,10 +75,17 @@ private struct ModelRun {
 
     private mutating func reload() throws {
         let saved = store.save()
+        for change in try #require(store.takeChanges()) { try follower.redo(change) }
+        var repeated = follower.image
+        repeated.statistics = store.statistics
+        #expect(repeated.save() == saved)
+        #expect(follower.checksum == store.checksum)
         let copy = V2Store()
         try copy.recover(Bytes(saved))
         #expect(copy.save() == saved)
         store = copy
+        follower = V2Store(copy.image)
+        store.recordChanges()
         watch = V2WatchID.everything(in: store)
     }
 

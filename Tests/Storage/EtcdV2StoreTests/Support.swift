@@ -18,6 +18,10 @@ extension V2Event {
 }
 
 extension V2Store {
+    func save() -> [UInt8] { image.save() }
+
+    func recover(_ saved: Bytes) throws(V2FormatError) { replace(by: try V2Image(saved: saved)) }
+
     @discardableResult
     func put(
         _ key: String, _ value: String = "", dir: Bool = false, expires: WallTime? = nil,

@@ -152,7 +152,7 @@ import Testing
     @Test("A snapshot without a valid file is reported")
     func snapshots() throws {
         let opened = try Bootstrap.open(place.data, in: place.files, segmentBytes: 4096)
-        let store = Bytes(V2State().save())
+        let store = ClusterRecords.saved(Cluster())
         let metadata = SnapshotMetadata(
             confState: ConfState(voters: ToolDirectory.initialMembers.map(\.id)), index: 40, term: 2
         )

@@ -110,19 +110,43 @@ final class V2KeysHandler: Sendable {
 
     /// Responds with a read from the local store. If there is no memory for the response, it reads
     /// again when there is.
-    private func respondLocally(_ exchange: Exchange, _ read: V2Request, hasWaited: Bool = false) {
+    ///
+    /// - Parameter reservation: the memory for which the read has waited, if it has.
+    private func respondLocally(
+        _ exchange: Exchange, _ read: V2Request, holding reservation: MemoryReservation? = nil
+    ) {
+        guard handler.v2.isLong(read) else {
+            let result = handler.v2.get(read.path, recursive: read.recursive, sorted: read.sorted)
+            return respond(exchange, to: read, with: result, holding: reservation)
+        }
+        ReplyWait.forWork(exchange, handler, dispatchers) { address in
+            handler.v2.get(read, for: exchange.remoteAddress, address: address)
+        } then: { [self] reply in
+            switch reply {
+            case .v2(let result, _, _):
+                respond(exchange, to: read, with: result, holding: reservation)
+            case .failed(let error): responses.respond(exchange.client, failure: error)
+            default: responses.respond(exchange.client, failure: .unknownMethod)
+            }
+        }
+    }
+
+    private func respond(
+        _ exchange: Exchange, to read: V2Request, with result: Result<V2Event, V2Error>,
+        holding reservation: MemoryReservation?
+    ) {
+        defer { withExtendedLifetime(reservation) {} }
         var client = exchange.client
-        switch handler.v2.get(read.path, recursive: read.recursive, sorted: read.sorted) {
+        switch result {
         case .success(var event):
             if let length = exchange.head.excerptBytes {
                 event.node.cutValues(to: length)
                 // A cache would give the cut values to clients that read the same URL.
                 client.fields.append(("Cache-Control", "no-store"))
             }
-            if !hasWaited, let bytes = missingBytes(for: event, exchange.memory) {
-                return exchange.withMemory(bytes, .responses) { reservation in
-                    self.respondLocally(exchange, read, hasWaited: true)
-                    withExtendedLifetime(reservation) {}
+            if reservation == nil, let bytes = missingBytes(for: event, exchange.memory) {
+                return exchange.withMemory(bytes, .responses) {
+                    self.respondLocally(exchange, read, holding: $0)
                 }
             }
             responses.respond(client, event: event, memory: exchange.memory)

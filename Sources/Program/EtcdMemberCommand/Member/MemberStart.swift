@@ -256,7 +256,8 @@ struct MemberStart: AdmissionHost {
             connectivity: TransportConnectivity(transport: transport), loops: loops.all,
             listeners: RoleRouter.Listeners(
                 send: { transport.send($0, databases: replica.databases) },
-                background: parts.threads.scans, syncs: parts.threads.syncs,
+                background: parts.threads.scans, snapshots: parts.threads.reads,
+                syncs: parts.threads.syncs,
                 walReads: parts.threads.walReads, files: PosixFileSystem(),
                 peers: { change in
                     switch change {

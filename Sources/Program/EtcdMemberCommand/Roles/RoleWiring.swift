@@ -1,5 +1,6 @@
 //  The threads of the roles (Threads.md).
 
+import Dispatch
 import EtcdDataDirectory
 import EtcdReplica
 import EtcdStateMachine
@@ -17,6 +18,8 @@ final class RoleWiring: Sendable {
     private let consensus: RoleThread
     private let apply: RoleThread
     private let log: RoleThread
+    /// Signalled when the apply role has given the WAL role its last input.
+    private let lastWrite = DispatchSemaphore(value: 0)
 
     /// - Parameter loops: the event loops that post to consensus.
     init(
@@ -54,8 +57,9 @@ final class RoleWiring: Sendable {
         }
         apply.host(mailboxes.apply, clock: clock) {
             replica.makeApplyRole(v3: v3State.take(), peers: connectivity)
-        } route: {
-            router.route($0)
+        } route: { [lastWrite] outputs in
+            router.route(outputs)
+            for case .log(.close) in outputs { lastWrite.signal() }
             runConsensus(isIdle: mailboxes.apply.isEmpty)
         }
         log.host(mailboxes.log, clock: clock) {
@@ -80,9 +84,11 @@ final class RoleWiring: Sendable {
     /// Blocks, so do not call it on an event loop.
     func stop() {
         consensus.stop()
-        // An etcd that waits for the lock of the database exits if the WAL is still locked then. A
-        // snapshot that the apply role takes from here on is not saved; the WAL has its entries.
-        mailboxes.log.postReserved(.close)
+        if apply.isRunning {
+            mailboxes.apply.postReserved(.stopping)
+            lastWrite.wait()
+        }
+        // An etcd that waits for the lock of the database exits if the WAL is still locked then.
         log.stop()
         mailboxes.apply.postReserved(.stop)
         apply.stop()

@@ -44,7 +44,8 @@ extension Bootstrap {
                     // The member stopped after it had stored a received snapshot, but before it
                     // installed it.
                     willReplace(applied)
-                    try V2KeysRecords.keep(of: backend, in: received)
+                    try (try? SavedV2Keys.load(from: backend))?.keep(
+                        in: received, replacing: backend)
                     backend.close()
                     try fileSystem.rename(received, to: directory.database)
                     try fileSystem.syncDirectory(directory.snapshots)

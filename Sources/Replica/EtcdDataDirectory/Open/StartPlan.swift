@@ -5,6 +5,7 @@ import EtcdBackend
 import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
+import EtcdV2Store
 import EtcdWAL
 import Raft
 package import RuntimeCore
@@ -92,7 +93,7 @@ package struct StartPlan {
                 evidence: .unreadable)
         }
         guard isSnapshotRebuilt else { return }
-        let keys = try? V2KeysRecords.load(unlocked: database.path, in: fileSystem)
+        let keys = try? SavedV2Keys.load(unlocked: database.path, in: fileSystem)
         if let keys, keys.status.index <= database.applied, rebuildSnapshot(at: start, from: keys) {
             return
         }
@@ -162,13 +163,13 @@ package struct StartPlan {
     ///
     /// - Returns: false if the keys are outdated, or not of this WAL.
     private mutating func rebuildSnapshot(
-        at record: WALSnapshot, from keys: (status: V2KeysStatus, store: Bytes)
+        at record: WALSnapshot, from keys: SavedV2Keys
     ) -> Bool {
         var metadata = SnapshotMetadata(index: keys.status.index, term: keys.status.term)
         let term = metadata.index == record.index ? record.term : contents.term(at: metadata.index)
         guard keys.status.isCurrent, term == metadata.term,
-            let cluster = try? V2State().restore(Snapshot(metadata: metadata, data: keys.store))
-                .get(), !cluster.members.isEmpty
+            let cluster = try? ClusterRecords.cluster(in: V2Store(keys.image)),
+            !cluster.members.isEmpty
         else { return false }
         metadata.confState = ConfState(cluster)
         contents.entries.removeFirst(metadata.index - record.index)
@@ -269,7 +270,7 @@ struct StoredDatabase {
         applied = DatabaseRecords.appliedIndex(in: backend)
         appliedTerm = DatabaseRecords.appliedTerm(in: backend)
         cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
-        v2KeysCorruption = cluster.members.count == 1 ? V2KeysRecords.corruption(in: backend) : nil
+        v2KeysCorruption = cluster.members.count == 1 ? SavedV2Keys.corruption(in: backend) : nil
     }
 
     /// Throws unless the database is the result of entries of this WAL.

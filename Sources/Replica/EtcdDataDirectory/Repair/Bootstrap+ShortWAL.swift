@@ -4,6 +4,7 @@ import EtcdBackend
 import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
+import EtcdV2Store
 import EtcdWAL
 package import Raft
 package import RuntimeCore
@@ -65,11 +66,11 @@ extension Bootstrap {
             confState: ConfState(database.cluster), index: database.applied,
             term: database.recordsTerm ? database.appliedTerm : lastTerm)
         var data = ClusterRecords.saved(database.cluster)
-        if let keys = try V2KeysRecords.load(from: backend) {
+        if let keys = try SavedV2Keys.load(from: backend) {
             let v2State = V2State()
             // Set the membership explicitly: the v2 store contains it, but the replay has skipped
             // its changes.
-            try v2State.replace(by: keys.store, at: metadata.index, membership: database.cluster)
+            v2State.replace(by: keys.image, at: metadata.index, membership: database.cluster)
             if database.cluster.version.flatMap({ SemanticVersion($0) }).hasV2KeysEntries {
                 // Mark the keys as outdated. Members may have lost different requests, and then
                 // agree on the newest copy.
@@ -79,10 +80,9 @@ extension Bootstrap {
                 }
             } else {
                 // Before 3.6, etcd reads them from the snapshot.
-                data = Bytes(v2State.save())
+                data = Bytes(v2State.image.save())
             }
-            var records = V2KeysRecords()
-            records.save(v2State, at: metadata.index, metadata.term, in: backend)
+            try v2State.copy(at: metadata.index, metadata.term).save(in: backend)
             try backend.commit()
         }
         return Snapshot(metadata: metadata, data: data)

@@ -375,10 +375,10 @@ package struct RepairFiles: Sendable {
     private func keepV2Keys() throws {
         guard let old = try? Backend.openReadOnly(directory.database, in: files) else { return }
         defer { old.close() }
-        guard (try? V2KeysRecords.load(from: old)) != nil, old.views.corruption == nil else {
+        guard let keys = try? SavedV2Keys.load(from: old), old.views.corruption == nil else {
             return
         }
-        try V2KeysRecords.keep(of: old, in: receivedDatabase)
+        try keys.keep(in: receivedDatabase, replacing: old)
     }
 
     private func begin(

@@ -49,10 +49,10 @@ package final class ArchiveReplay {
         let cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
         do {
             let applied = DatabaseRecords.appliedIndex(in: backend)
-            guard let keys = try V2KeysRecords.load(from: backend), keys.status.index == applied
+            guard let keys = try SavedV2Keys.load(from: backend), keys.status.index == applied
             else { throw BackupError("the backup lacks the v2 keys of its last entry") }
             v2State.updateStatus { $0.outdate() }
-            try v2State.restore(keys, databaseIndex: applied, membership: cluster)
+            v2State.restore(keys, databaseIndex: applied, membership: cluster)
             v3 = try V3State(
                 backend: backend, confState: ConfState(),
                 settings: V3State.Settings(
@@ -105,13 +105,13 @@ package final class ArchiveReplay {
             last?.revision = revision
             try commitIfFull()
         }
+        repeat { v2State.releaseDeleted() } while v2State.hasDeleted
         while !v3.store.compactStep(limit: v3.settings.compactionBatch) { try commitIfFull() }
     }
 
     /// Makes the state durable in the database.
     package func finish() throws {
-        var records = V2KeysRecords()
-        records.save(v2State, at: v3.appliedIndex, v3.appliedTerm, in: v3.backend)
+        try v2State.copy(at: v3.appliedIndex, v3.appliedTerm).save(in: v3.backend)
         try v3.commit()
     }
 

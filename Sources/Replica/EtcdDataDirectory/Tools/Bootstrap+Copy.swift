@@ -39,7 +39,7 @@ extension Bootstrap {
                 DatabaseRecords.replaceMembership(with: Cluster(), in: copied)
             } else {
                 DatabaseRecords.setApplied(commit.index, commit.term, ConfState(), in: copied)
-                if let keys = state.v2Keys { V2KeysRecords.put(keys, in: copied) }
+                try state.v2Keys?.save(in: copied)
             }
             try copied.commit()
             copied.close()
@@ -131,7 +131,7 @@ private struct SourceState {
     let snapshot: Snapshot?
     let start: WALSnapshot
     /// The v2 keys from the database. From cluster version 3.6 on, snapshots do not contain them.
-    private(set) var v2Keys: (status: V2KeysStatus, store: Bytes)?
+    private(set) var v2Keys: SavedV2Keys?
     private(set) var log: WALContents
 
     static func read(
@@ -150,13 +150,13 @@ private struct SourceState {
         let files = Snapshotter(fileSystem: fileSystem, directory: source.snapshots)
         let snapshot = try files.loadNewest(recordedIn: source.wal).file
         let start = snapshot.map { WALSnapshot($0.metadata) } ?? WALSnapshot(index: 0, term: 0)
-        var keys: (status: V2KeysStatus, store: Bytes)?
+        var keys: SavedV2Keys?
         if withV2Keys {
             // A follower records a received snapshot before it replaces its database.
             let received = DatabaseRecords.receivedPath(start.index, in: source.snapshots)
             for path in [received, source.database] where keys == nil {
                 if path == received, try fileSystem.info(path) == nil { continue }
-                keys = try V2KeysRecords.load(unlocked: path, in: fileSystem)
+                keys = try SavedV2Keys.load(unlocked: path, in: fileSystem)
             }
         }
         var log = try WAL.read(fileSystem: fileSystem, directory: source.wal, at: start)

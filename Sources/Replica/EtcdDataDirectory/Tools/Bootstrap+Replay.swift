@@ -42,8 +42,7 @@ extension Bootstrap {
             v3State.noteApplied(last.index, last.term)
         }
         if v2State.isCurrent {
-            var records = V2KeysRecords()
-            records.save(v2State, at: log.last, v3State.appliedTerm, in: backend)
+            try v2State.copy(at: log.last, v3State.appliedTerm).save(in: backend)
         }
         try v3State.commit()
         return log
@@ -63,8 +62,8 @@ extension Bootstrap {
         let isWhole = log.corruption == nil && log.entries.last?.index ?? log.start.index >= applied
         if isWhole, v2State.followsFromLog(beside: backend) { return cluster.version }
         // Ignore a corrupted record of v2 keys, because the WAL may still have these keys.
-        if let record = try? V2KeysRecords.load(from: backend) {
-            try v2State.restore(record, databaseIndex: applied, membership: cluster)
+        if let record = try? SavedV2Keys.load(from: backend) {
+            v2State.restore(record, databaseIndex: applied, membership: cluster)
         }
         return cluster.version
     }

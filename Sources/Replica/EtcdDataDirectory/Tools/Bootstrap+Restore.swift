@@ -5,6 +5,7 @@ import EtcdMVCC
 package import EtcdMembership
 import EtcdProto
 package import EtcdStateMachine
+import EtcdV2Store
 import EtcdWAL
 package import Raft
 package import RuntimeCore
@@ -19,7 +20,7 @@ extension Bootstrap {
     /// - Parameters:
     ///   - initialMembers: include at least the local member.
     ///   - revisionBump: the amount by which the newest revision is raised; may be 0.
-    /// - Returns: the reason if the v2 keys are missing because they are corrupted.
+    /// - Returns: the reason if the v2 keys are missing or outdated.
     @discardableResult
     package static func restore(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
@@ -38,9 +39,12 @@ extension Bootstrap {
             var data = ClusterRecords.saved(cluster)
             var corruption = V2KeysCorruption?.none
             do {
-                data = try adoptV2Keys(at: metadata, cluster, in: backend) ?? data
-            } catch {
-                corruption = V2KeysCorruption(description: "\(error)")
+                if let keys = try SavedV2Keys.load(from: backend) {
+                    data = try adopt(keys, at: metadata, cluster, in: backend) ?? data
+                    if !keys.status.isCurrent { corruption = .notCurrent }
+                }
+            } catch let error as V2KeysCorruption {
+                corruption = error
             }
             if revisionBump > 0 { _ = try RevisionBump.apply(revisionBump, to: backend) }
             DatabaseRecords.setApplied(
@@ -65,17 +69,16 @@ extension Bootstrap {
     ///
     /// - Returns: the saved v2 store if the snapshot must contain it, because etcd before 3.6 reads
     ///   the keys from there; otherwise `nil`.
-    private static func adoptV2Keys(
-        at metadata: SnapshotMetadata, _ cluster: Cluster, in backend: Backend
+    private static func adopt(
+        _ record: SavedV2Keys, at metadata: SnapshotMetadata, _ cluster: Cluster,
+        in backend: Backend
     ) throws -> Bytes? {
-        guard let record = try V2KeysRecords.load(from: backend) else { return nil }
         let v2State = V2State()
         // A member with the same ID must not inherit client URLs, which show that it has run.
-        try v2State.replace(by: record.store, at: metadata.index, membership: Cluster())
+        v2State.replace(by: record.image, at: metadata.index, membership: Cluster())
         v2State.change { ClusterRecords.match(cluster, in: $0) }
-        var records = V2KeysRecords()
-        records.save(v2State, at: metadata.index, metadata.term, in: backend)
+        try v2State.copy(at: metadata.index, metadata.term).save(in: backend)
         let isNeeded = v2State.isInUse && !V2KeysRecords.areOnlyCopy(in: backend)
-        return isNeeded ? Bytes(v2State.save()) : nil
+        return isNeeded ? Bytes(v2State.image.save()) : nil
     }
 }

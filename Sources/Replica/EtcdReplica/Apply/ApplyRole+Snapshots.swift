@@ -6,39 +6,52 @@ import EtcdBackend
 import EtcdMVCC
 import EtcdMembership
 import EtcdStateMachine
+import EtcdV2Store
+import EtcdWAL
 import Logging
 import Raft
 import RuntimeCore
 import Synchronization
 
 extension ApplyRole {
-    /// Returns a snapshot at the applied index. Commits the database first, because the database
-    /// must contain all entries up to the snapshot's index.
-    private mutating func makeSnapshot(_ now: Instant) throws(BackendError) -> Snapshot {
-        // From cluster version 3.6 on, members expect a snapshot to contain only the membership.
-        let hasV2Keys = !members.clusterRelease.hasV2KeysEntries && v2State.isCurrent
-        let store = hasV2Keys ? Bytes(v2State.save()) : nil
-        v2Records.save(v2State, as: store, at: appliedIndex, appliedTerm, in: v3.backend)
-        try commits.commit(now)
-        return Snapshot(
-            metadata: SnapshotMetadata(
-                confState: v3.confState, index: appliedIndex, term: appliedTerm),
-            data: store ?? ClusterRecords.saved(members.snapshot))
+    /// The pause after a snapshot file has not fitted on the disk. Each attempt fills the disk.
+    private static let fullDiskPauseMilliseconds: UInt64 = 60_000
+
+    /// Whether snapshots contain the v2 store. From cluster version 3.6 on, members expect only the
+    /// membership.
+    private var snapshotsHaveV2Keys: Bool {
+        !members.clusterRelease.hasV2KeysEntries && v2State.isCurrent
     }
 
-    /// Whether so many v2 keys have been deleted that a snapshot should be saved early. The
-    /// snapshot rewrites the copy of the v2 keys in the database, which frees their space.
-    private var isV2SizeOutdated: Bool {
-        v2State.freedBytes > max(256 << 10, v2Records.savedBytes / 16)
-            && appliedIndex > snapshots.last
+    /// The content of a snapshot at the applied index.
+    private func snapshotContent(hasV2Keys: Bool) -> (SnapshotMetadata, V2Image) {
+        (
+            SnapshotMetadata(confState: v3.confState, index: appliedIndex, term: appliedTerm),
+            hasV2Keys ? v2State.image : ClusterRecords.image(of: members.snapshot)
+        )
     }
 
-    mutating func saveIfDue(_ now: Instant, _ outputs: inout [ApplyOutput]) {
+    /// Whether another thread encodes the store, because that takes longer than one step.
+    private func isLarge(_ image: V2Image) -> Bool {
+        image.savedBytes > v3.settings.v2Saving.stepBytes
+    }
+
+    /// Saves a snapshot if one is due.
+    ///
+    /// - Parameter isStopping: if true, only a forced snapshot is saved, and without another
+    ///   thread. etcd may be the next to use the data directory, and needs that snapshot.
+    mutating func saveIfDue(
+        _ now: Instant, isStopping: Bool = false, _ outputs: inout [ApplyOutput]
+    ) {
         let unreadable = snapshots.unreadableEntry(v2State, members)
-        guard
-            unreadable != nil || snapshots.isDue(at: appliedIndex, v2Bytes: v2Records.savedBytes)
-                || isV2SizeOutdated,
+        let isForced = unreadable != nil || snapshots.isForced
+        let v2Bytes = members.clusterRelease.hasV2KeysEntries ? 0 : v2State.savedBytes
+        guard isForced || !isStopping && snapshots.isDue(at: appliedIndex, v2Bytes: v2Bytes),
             !hasFailed, !commits.isPausing(now), !isReplayingV2Keys
+        else { return }
+        if let unreadable { outputs.append(.consensus(.closeLog(unreadable))) }
+        guard isStopping || snapshots.writesForced == nil && now >= snapshots.pausesUntil,
+            updateV2Keys()
         else { return }
         logger.info(
             "triggering snapshot",
@@ -47,16 +60,51 @@ extension ApplyRole {
                 "local-member-applied-index": "\(appliedIndex)",
                 "local-member-snapshot-index": "\(snapshots.last)",
                 "local-member-snapshot-count": "\(settings.snapshotCount)",
-                "snapshot-forced": "\(unreadable != nil || snapshots.isForced)",
+                "snapshot-forced": "\(isForced)",
             ])
         do throws(BackendError) {
-            outputs.append(.log(.saveSnapshot(try makeSnapshot(now))))
-            if let unreadable { outputs.append(.consensus(.closeLog(unreadable))) }
-            snapshots.saved(
-                appliedIndex, containsV2Keys: !members.clusterRelease.hasV2KeysEntries)
+            // The database must contain all entries up to the snapshot's index.
+            try commits.commit(now)
         } catch {
-            databaseRejected(error, "cannot save a snapshot", &outputs)
+            return databaseRejected(error, "cannot save a snapshot", &outputs)
         }
+        snapshots.saved(appliedIndex, containsV2Keys: !members.clusterRelease.hasV2KeysEntries)
+        let (metadata, image) = snapshotContent(hasV2Keys: snapshotsHaveV2Keys)
+        guard isLarge(image), !isStopping else {
+            let snapshot = Snapshot(metadata: metadata, data: Bytes(image.save()))
+            return outputs.append(.log(.saveSnapshot(snapshot)))
+        }
+        snapshots.writesForced = isForced
+        let parts = image.parts(bytes: v3.settings.v2Saving.stepBytes, isExact: false)
+        outputs.append(
+            .encodeSnapshot {
+                [directory = settings.snapshotDirectory, files = v3.backend.fileSystem] in
+                do throws(WALError) {
+                    try Snapshotter.save(parts, of: metadata, to: directory, in: files)
+                    return .snapshotWritten(metadata, nil)
+                } catch {
+                    return .snapshotWritten(metadata, error)
+                }
+            })
+    }
+
+    /// Has the WAL record a snapshot whose file another thread has written.
+    mutating func finishSnapshot(
+        _ metadata: SnapshotMetadata, _ error: WALError?, _ now: Instant,
+        _ outputs: inout [ApplyOutput]
+    ) {
+        snapshots.writesForced = nil
+        // A snapshot from the leader may have replaced it.
+        guard !hasFailed, metadata.index == snapshots.last else { return }
+        guard let error else {
+            return outputs.append(.log(.saveSnapshot(Snapshot(metadata: metadata, data: .empty))))
+        }
+        guard error.isNoSpace else {
+            return fail("a snapshot cannot be saved: \(error)", topic: error.adviceTopic, &outputs)
+        }
+        logger.error("disk is full: cannot save a snapshot", metadata: ["error": "\(error)"])
+        snapshots.force()
+        snapshots.pausesUntil = now.advanced(byMilliseconds: Self.fullDiskPauseMilliseconds)
     }
 
     /// Drops the entries from the Raft log that a peer might apply with another result than this
@@ -79,24 +127,35 @@ extension ApplyRole {
         guard !hasFailed else { return }
         // While the WAL is replayed at startup, the database is ahead of the applied index. A
         // follower must not receive such a database.
-        if isReplayingV2Keys || appliedIndex < min(v3.appliedIndex, status.committed) {
+        if isReplayingV2Keys || appliedIndex < min(v3.appliedIndex, status.committed)
+            || !updateV2Keys()
+        {
             return snapshotRequests.reject(peer, now: now)
         }
         do throws(BackendError) {
-            var snapshot = try makeSnapshot(now)
-            // etcd 3.6 and later exit if a snapshot has v2 keys, even in a cluster downgraded to
-            // 3.5.
-            if peers?.v2Keys(of: peer) == .unsupported {
-                snapshot = Snapshot(
-                    metadata: snapshot.metadata, data: ClusterRecords.saved(members.snapshot))
-            }
-            warnOfTokens(of: peer)
-            databases.put(v3.backend.committedSnapshot(), for: peer, now: now)
-            outputs.append(.consensus(.snapshotReady(snapshot, peer: peer)))
+            try commits.commit(now)
         } catch {
             databaseRejected(error, "cannot make a snapshot for a follower", &outputs)
-            snapshotRequests.reject(peer, now: now)
+            return snapshotRequests.reject(peer, now: now)
         }
+        warnOfTokens(of: peer)
+        // etcd 3.6 and later exit if a snapshot has v2 keys, even in a cluster downgraded to 3.5.
+        let (metadata, image) = snapshotContent(
+            hasV2Keys: snapshotsHaveV2Keys && peers?.v2Keys(of: peer) != .unsupported)
+        let database = v3.backend.committedSnapshot()
+        @Sendable func encode() -> Snapshot {
+            Snapshot(metadata: metadata, data: Bytes(image.save()))
+        }
+        guard isLarge(image) else { return send(encode(), database, to: peer, now, &outputs) }
+        outputs.append(.encodeSnapshot { .snapshotEncoded(encode(), database, peer: peer) })
+    }
+
+    func send(
+        _ snapshot: Snapshot, _ database: BackendSnapshot, to peer: MemberID, _ now: Instant,
+        _ outputs: inout [ApplyOutput]
+    ) {
+        databases.put(database, for: peer, now: now)
+        outputs.append(.consensus(.snapshotReady(snapshot, peer: peer)))
     }
 
     /// Warns if the peer runs an etcd that may not enable simple tokens when a snapshot enables
@@ -116,8 +175,10 @@ extension ApplyRole {
         _ address: ReplyAddress, now: Instant, _ outputs: inout [ApplyOutput]
     ) {
         guard !hasFailed else { return replies.add(address, .failed(.stopped)) }
+        if !v2State.isCurrent, v2State.isInUse {
+            logger.warning("this backup lacks the current v2 keys; make one with another member")
+        }
         do throws(BackendError) {
-            saveV2Keys()
             try commits.commit(now)
             replies.add(
                 address,
@@ -140,11 +201,18 @@ extension ApplyRole {
         failUnlessFull(error, &outputs)
     }
 
+    /// Completes the v2 keys in the database, and a forced snapshot. Call it before the WAL closes.
+    mutating func prepareStop(_ now: Instant, _ outputs: inout [ApplyOutput]) {
+        guard !hasFailed, !v3.holdsCommits, (try? saveV2Keys()) != nil else { return }
+        if snapshots.writesForced == true { snapshots.force() }
+        saveIfDue(now, isStopping: true, &outputs)
+    }
+
     mutating func closeDatabase() {
         guard !hasFailed else { return }
         do throws(BackendError) {
             if !v3.holdsCommits {
-                saveV2Keys()
+                try saveV2Keys()
                 try v3.commit()
             }
         } catch {
@@ -201,6 +269,7 @@ extension ApplyRole {
             members.update { $0 = cluster }
             appliedIndex = snapshot.metadata.index
             appliedTerm = snapshot.metadata.term
+            v2Records = V2KeysRecords(in: v3.backend, settings: v3.settings.v2Saving)
             restoreV2Keys()
             recorder?.restart(after: appliedIndex)
             compaction.storeReplaced()
@@ -233,24 +302,25 @@ extension ApplyRole {
     /// snapshot can be made.
     var isReplayingV2Keys: Bool { appliedIndex < v2ReplayEnd ?? ignoredV2Index }
 
+    /// Whether a new image of the v2 keys is being written, to the database or to a snapshot file.
+    package var isSavingV2Keys: Bool { v2Records.isSaving || snapshots.writesForced != nil }
+
     /// Restores the v2 keys from the newest snapshot or from the database, whichever is valid and
     /// newer (V2Keys.md).
     mutating func restoreV2Keys() {
-        v2Records.reset()
         ignoredV2Index = 0
-        v2State.noteDatabase(contains: 0)
         do {
-            let record = try V2KeysRecords.load(from: v3.backend)
-            if let record, v2State.followsFromLog(beside: v3.backend) {
-                v2State.noteDatabase(contains: record.store.count)
-                ignoredV2Index = min(record.status.index, v3.appliedIndex)
-            } else if let record {
-                let ended = try v2State.restore(
-                    record, databaseIndex: v3.appliedIndex, membership: members.snapshot)
+            if v2State.followsFromLog(beside: v3.backend) {
+                let saved = try SavedV2Keys.status(in: v3.backend)
+                ignoredV2Index = min(saved?.index ?? 0, v3.appliedIndex)
+            } else if let copy = try SavedV2Keys.load(from: v3.backend) {
+                let ended = v2State.restore(
+                    copy, databaseIndex: v3.appliedIndex, membership: members.snapshot)
                 for watch in ended { replies.add(watch, .v2WatchEnded) }
-                // The record's index belongs to the Raft log of another cluster. Overwrite it now:
+                if v2State.status == copy.status { v2Records.follow(v2State) }
+                // The copy's index belongs to the Raft log of another cluster. Overwrite it now:
                 // once our Raft log is longer, startup could no longer detect that.
-                if record.status.index > v3.appliedIndex { saveV2Keys() }
+                if copy.status.index > v3.appliedIndex { try saveV2Keys() }
             }
         } catch {
             logger.error("cannot read the v2 keys in the database", metadata: ["error": "\(error)"])
@@ -286,14 +356,12 @@ extension ApplyRole {
     /// Writes this member's v2 keys into the received database at the path `received`, if that
     /// database lacks them.
     private func keepV2Keys(in received: String) throws(BackendError) {
-        var keys = v2State.status
-        if !isReplayingV2Keys {
-            keys.index = appliedIndex
-            keys.term = appliedTerm
-        }
+        let keys = v2State.status
+        let copy =
+            isReplayingV2Keys
+            ? v2State.copy(at: keys.index, keys.term) : v2State.copy(at: appliedIndex, appliedTerm)
         do throws(BackendError) {
-            try V2KeysRecords.keep(
-                keys, { Bytes(v2State.save()) }, of: v3.backend, in: received)
+            try copy.keep(in: received, replacing: v3.backend)
         } catch {
             // The keys stay in memory, and the next snapshot saves them.
             guard error.isNoSpace else { throw error }
@@ -301,9 +369,24 @@ extension ApplyRole {
         }
     }
 
-    /// Adds the v2 keys to the next commit.
-    private mutating func saveV2Keys() {
-        if isReplayingV2Keys { return }
-        v2Records.save(v2State, at: appliedIndex, appliedTerm, in: v3.backend)
+    /// Adds the latest changes of the v2 keys to the next commit.
+    ///
+    /// - Returns: false if the database needs a new image of the store first. `maintainV2Keys`
+    ///   then writes it, and the caller must try again.
+    mutating func updateV2Keys() -> Bool {
+        isReplayingV2Keys || v2Records.update(v2State, at: appliedIndex, appliedTerm)
+    }
+
+    /// Like `updateV2Keys`, but writes such an image at once.
+    private mutating func saveV2Keys() throws(BackendError) {
+        if !updateV2Keys() { try v2Records.finish() }
+    }
+
+    /// Runs one step of saving the v2 keys, and of freeing the memory of deleted ones.
+    mutating func maintainV2Keys() {
+        if v2State.hasDeleted { v2State.releaseDeleted() }
+        if !isReplayingV2Keys { v2Records.step(v2State, at: appliedIndex, appliedTerm) }
+        v3.views.v2SurplusBytes.store(
+            max(0, v2Records.bytes - v2State.savedBytes), ordering: .sequentiallyConsistent)
     }
 }

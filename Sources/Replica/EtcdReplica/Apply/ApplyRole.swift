@@ -86,7 +86,7 @@ package struct ApplyRole: Role {
     var snapshots: SnapshotSchedule
     /// The last entry that `closeEntriesOfEtcd` has dropped from the Raft log.
     var closedIndex = LogIndex(0)
-    var v2Records = V2KeysRecords()
+    var v2Records: V2KeysRecords
     /// The last entry that the restored v2 store contains; `nil` after it has been applied.
     var v2ReplayEnd: LogIndex?
     /// The last entry contained in the database's copy of the v2 keys, if startup has ignored that
@@ -96,7 +96,7 @@ package struct ApplyRole: Role {
     /// Linearizable reads that wait until their confirmed index is applied, sorted by index.
     private var waitingReads: [(index: LogIndex, ids: [UInt64])] = []
     var snapshotRequests = SnapshotRequests()
-    /// Requests for the database that wait for the end of a membership change.
+    /// Requests for the database that wait for the end of a membership change, or for the v2 keys.
     private var heldOpenings: [ReplyAddress] = []
     var replies = ReplyBatches()
     private var periodicProposals: PeriodicProposals
@@ -145,6 +145,7 @@ package struct ApplyRole: Role {
         appliedTerm = start.term
         snapshots = SnapshotSchedule(
             interval: settings.snapshotCount, last: start.index, members: members)
+        v2Records = V2KeysRecords(in: v3.backend, settings: v3.settings.v2Saving)
         v2Content = V2KeysContent(ids: ids, settings: settings, logger: logger)
         self.v3 = v3
         self.databases = databases
@@ -171,6 +172,7 @@ package struct ApplyRole: Role {
 
     package var wakeAt: Instant? {
         if hasFailed { return nil }
+        if v2State.hasDeleted { return Instant(nanoseconds: 0) }
         return min(
             min(nextCheck, commits.wakeAt ?? nextCheck),
             watchStreams.wakeAt ?? nextCheck, compaction.nextStep ?? nextCheck)
@@ -182,13 +184,20 @@ package struct ApplyRole: Role {
         recorder?.advance(to: now, hasLeader: status.leader != .none)
         for input in inputs {
             take(input, now: now, &outputs)
-            while !v3.holdsCommits || hasFailed, let address = heldOpenings.popLast() {
-                openDatabase(address, now: now.monotonic, &outputs)
-            }
+            openDatabases(now.monotonic, &outputs)
         }
         if now.monotonic >= nextCheck, !hasFailed { check(now, &outputs) }
         if !hasFailed { maintain(now.monotonic, &outputs) }
         replies.flush(into: &outputs)
+    }
+
+    private mutating func openDatabases(_ now: Instant, _ outputs: inout [ApplyOutput]) {
+        guard !heldOpenings.isEmpty, hasFailed || !v3.holdsCommits else { return }
+        if hasFailed || updateV2Keys() {
+            while let address = heldOpenings.popLast() { openDatabase(address, now: now, &outputs) }
+        } else if v3.backend.isOutOfSpace {
+            while let address = heldOpenings.popLast() { replies.add(address, .failed(.noSpace)) }
+        }
     }
 
     /// Executes the periodic tasks, every `checkMilliseconds`.
@@ -225,8 +234,15 @@ package struct ApplyRole: Role {
         v3.backend.views.corruption.map { "the database is corrupted: \($0)" }
     }
 
-    /// Runs the maintenance of the v3 state that is due: compaction, watches and database commits.
+    /// Runs the maintenance that is due: v2 keys, compaction, watches and database commits.
     private mutating func maintain(_ now: Instant, _ outputs: inout [ApplyOutput]) {
+        let wasSaving = v2Records.isSaving
+        maintainV2Keys()
+        if wasSaving {
+            openDatabases(now, &outputs)
+            saveIfDue(now, &outputs)
+            if hasFailed { return }
+        }
         compaction.run(now, &outputs)
         watchStreams.run(now: now, &replies)
         status.publish(watchBacklog: watchStreams.backlog)
@@ -311,6 +327,14 @@ package struct ApplyRole: Role {
             v2Content.save(v2State, status, appliedTerm: appliedTerm, &outputs)
         case .v2KeysCompressed(let content):
             v2Content.propose(content, v2State, status, now: now.monotonic, &outputs)
+        case .snapshotWritten(let metadata, let error):
+            finishSnapshot(metadata, error, now.monotonic, &outputs)
+            saveIfDue(now.monotonic, &outputs)
+        case .snapshotEncoded(let snapshot, let database, let peer):
+            if !hasFailed { send(snapshot, database, to: peer, now.monotonic, &outputs) }
+        case .stopping:
+            prepareStop(now.monotonic, &outputs)
+            outputs.append(.log(.close))
         case .stop:
             closeDatabase()
             for address in registry.takeAll() { replies.add(address, .failed(.stopped)) }
@@ -339,6 +363,7 @@ package struct ApplyRole: Role {
         outputs.append(.consensus(.applied(appliedIndex)))
         closeEntriesOfEtcd(&outputs)
         releaseReads()
+        periodicProposals.continueExpiry(now, v2State, members, status, &outputs)
         saveIfDue(now.monotonic, &outputs)
     }
 
@@ -417,7 +442,7 @@ package struct ApplyRole: Role {
     /// request timeout. Because of this delay, scripts that compact, defragment and disarm still
     /// find the alarm active, as with etcd.
     private mutating func disarmNoSpace(_ now: Instant, _ outputs: inout [ApplyOutput]) {
-        let inUse = v3.views.backend.inUseBytes
+        let inUse = v3.views.usedBytes
         let requests = v3.alarms.spaceRequests(among: members)
         guard !requests.isEmpty, v3.views.quota.hasRoom(inUse: inUse) else {
             roomSince = nil

@@ -21,6 +21,10 @@ struct SnapshotSchedule {
     private(set) var isForced = false
     /// The size of the entries applied after `last`.
     private var logBytes = 0
+    /// Set while another thread writes the file of a snapshot: whether that snapshot was forced.
+    var writesForced: Bool?
+    /// No snapshot is saved before this time, because the last file did not fit on the disk.
+    var pausesUntil = Instant(nanoseconds: 0)
 
     init(interval: UInt64, last: LogIndex, members: MemberDirectory) {
         self.interval = interval
@@ -54,9 +58,9 @@ struct SnapshotSchedule {
 
     /// Returns whether a snapshot should be saved at the applied index `index`.
     ///
-    /// - Parameter v2Bytes: the size of the saved v2 keys.
+    /// - Parameter v2Bytes: the size of the v2 keys in its file.
     func isDue(at index: LogIndex, v2Bytes: Int) -> Bool {
-        // Saving a large v2 store takes as long as applying many entries.
+        // Writing a large v2 store takes as long as applying many entries.
         let entries = v2Bytes > 1 << 20 ? max(interval, UInt64(v2Bytes / 256)) : interval
         return isForced || index - last > Int(clamping: entries)
             || logBytes > max(Limits.snapshotLogBytes, v2Bytes)

@@ -2,11 +2,12 @@
 
 import EtcdProto
 import EtcdStateMachine
+import EtcdV2Store
 import Logging
 import Raft
 import RuntimeCore
 
-/// Sends the leader's v2 store to all members: serializes it, has it compressed on a background
+/// Sends the leader's v2 store to all members: has it encoded and compressed on a background
 /// thread, and proposes it as one entry. This happens only while the v2 keys are suspended
 /// (read-only), so that the store does not change in the meantime.
 package struct V2KeysContent {
@@ -15,6 +16,7 @@ package struct V2KeysContent {
         /// The index of the last request that has changed the store.
         let lastChange: LogIndex
         let store: Bytes
+        let digest: V2KeysEntry.Digest?
     }
 
     private let ids: RequestIDs
@@ -42,13 +44,15 @@ package struct V2KeysContent {
             attempt?.term != appliedTerm || attempt?.lastChange != keys.lastChange
         else { return }
         attempt = (appliedTerm, keys.lastChange, ids.next())
-        let store = Bytes(v2State.save())
+        let (parts, digest) = (v2State.image.parts(bytes: 1 << 20, isExact: true), v2State.digest)
         outputs.append(
-            .background {
-                .v2KeysCompressed(
+            .encodeSnapshot {
+                // Each part is a gzip member of its own.
+                let store = Bytes(parts.flatMap { Gzip.compressed(Bytes($0)) })
+                return .v2KeysCompressed(
                     Saved(
-                        term: appliedTerm, lastChange: keys.lastChange,
-                        store: Bytes(Gzip.compressed(store))))
+                        term: appliedTerm, lastChange: keys.lastChange, store: store, digest: digest
+                    ))
             })
     }
 
@@ -71,7 +75,7 @@ package struct V2KeysContent {
         }
         let request = InternalRaftRequest(
             header: RequestHeader(id: attempt.id),
-            kind: .v2Keys(.content(store: saved.store, term: saved.term)))
+            kind: .v2Keys(.content(store: saved.store, term: saved.term, digest: saved.digest)))
         var data: [UInt8] = []
         request.encode(into: &data)
         outputs.append(

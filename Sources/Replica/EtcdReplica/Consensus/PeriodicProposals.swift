@@ -11,12 +11,17 @@ import RuntimeCore
 /// Proposes this member's name and client URLs, and the expiry of v2 keys. The apply role calls
 /// `check` ten times a second.
 struct PeriodicProposals {
+    /// The number of v2 keys that one entry expires, in a few milliseconds.
+    static let expiriesPerEntry = 2_000
+
     private let localID: MemberID
     private let ids: RequestIDs
     private let wanted: Member
     private let requestMilliseconds: UInt64
     private var nextAnnouncement: Instant?
     private var lastSync: Instant?
+    /// The time of the last proposed expiry, if it has left expired keys for the next one.
+    private var partialExpiry: WallTime?
     /// The ID of the request that publishes the attributes after this startup. It distinguishes the
     /// request from those of earlier startups that are still in the Raft log.
     private(set) var announcementID: UInt64?
@@ -68,9 +73,21 @@ struct PeriodicProposals {
         }
     }
 
+    /// Proposes the next part of a large expiry, as soon as the last one has been applied.
+    mutating func continueExpiry(
+        _ now: ClockReading, _ v2State: V2State, _ members: MemberDirectory,
+        _ status: ReplicaStatus, _ outputs: inout [ApplyOutput]
+    ) {
+        guard let time = partialExpiry, v2State.nextExpiration > time else { return }
+        partialExpiry = nil
+        lastSync = nil
+        endTTLs(now, v2State, members, status, &outputs)
+    }
+
     /// Expires v2 keys. When the TTL of a key has ended, the leader proposes its current time, at
     /// most twice a second. Every member then deletes the keys that expire up to that time, so all
-    /// members delete the same keys, and none early.
+    /// members delete the same keys, and none early. If very many keys have expired, it proposes an
+    /// earlier time first, so that clients are served between the parts.
     private mutating func endTTLs(
         _ now: ClockReading, _ v2State: V2State, _ members: MemberDirectory,
         _ status: ReplicaStatus, _ outputs: inout [ApplyOutput]
@@ -83,7 +100,9 @@ struct PeriodicProposals {
         }
         guard v2State.nextExpiration <= now.wall, v2State.isWritable else { return }
         lastSync = now.monotonic
-        var request = V2Request(method: .expireKeys, time: now.wall.unixNanoseconds)
+        let time = v2State.image.expiration(ofFirst: Self.expiriesPerEntry, until: now.wall)
+        partialExpiry = time < now.wall ? time : nil
+        var request = V2Request(method: .expireKeys, time: time.unixNanoseconds)
         if members.clusterRelease.hasV2KeysEntries {
             let entry = InternalRaftRequest(
                 header: RequestHeader(id: ids.next()), kind: .v2Keys(.request(request)))

@@ -18,6 +18,7 @@ package final class RoleRouter: Sendable {
     package struct Listeners: Sendable {
         let send: @Sendable ([Message]) -> Void
         let background: any BackgroundPool
+        let snapshots: any BackgroundPool
         let syncs: any BackgroundPool
         let walReads: any BackgroundPool
         let files: any FileSystem & Sendable
@@ -27,16 +28,19 @@ package final class RoleRouter: Sendable {
         /// Creates the listeners.
         ///
         /// - Parameters:
+        ///   - snapshots: encodes snapshots with many v2 keys; `nil` for `background`.
         ///   - syncs: runs the fsyncs of database commits, and no long-running work.
         ///   - walReads: reads entries for followers from the WAL, which is in `files`.
         package init(
             send: @escaping @Sendable ([Message]) -> Void, background: any BackgroundPool,
-            syncs: any BackgroundPool, walReads: any BackgroundPool,
+            snapshots: (any BackgroundPool)? = nil, syncs: any BackgroundPool,
+            walReads: any BackgroundPool,
             files: any FileSystem & Sendable, peers: @escaping @Sendable (PeerChange) -> Void,
             event: @escaping @Sendable (ReplicaEvent) -> Void
         ) {
             self.send = send
             self.background = background
+            self.snapshots = snapshots ?? background
             self.syncs = syncs
             self.walReads = walReads
             self.files = files
@@ -124,6 +128,8 @@ package final class RoleRouter: Sendable {
             case .event(let event): listeners.event(event)
             case .background(let work):
                 listeners.background.submit { [apply] in apply.postReserved(work()) }
+            case .encodeSnapshot(let work):
+                listeners.snapshots.submit { [apply] in apply.postReserved(work()) }
             case .syncDatabase(let sync):
                 listeners.syncs.submit { [apply] in
                     sync.run()

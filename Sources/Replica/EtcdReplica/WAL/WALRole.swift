@@ -131,7 +131,12 @@ package struct WALRole: Role {
                 // ignore the snapshot record after a crash, although the files that the snapshot
                 // replaces may have been deleted by then.
                 try wal.raiseCommit(to: snapshot.metadata.index)
-                try save(snapshot)
+                if snapshot.data.isEmpty {
+                    try snapshotter.noteSaved(snapshot.metadata)
+                    try record(snapshot.metadata)
+                } else {
+                    try save(snapshot)
+                }
                 wal.releaseSegments(upTo: snapshot.metadata.index)
                 logger.info(
                     "saved snapshot to disk",
@@ -230,12 +235,14 @@ package struct WALRole: Role {
         try snapshotter.save(file, of: snapshot.metadata)
         metrics.snapshotSync.observe(
             nanoseconds: clock.monotonic().nanoseconds(since: encoded))
-        try wal.saveSnapshot(
-            WALSnapshot(
-                index: snapshot.metadata.index, term: snapshot.metadata.term,
-                confState: snapshot.metadata.confState))
+        try record(snapshot.metadata)
         metrics.snapshotSave.observe(
             nanoseconds: clock.monotonic().nanoseconds(since: start))
+    }
+
+    private func record(_ snapshot: SnapshotMetadata) throws(WALError) {
+        try wal.saveSnapshot(
+            WALSnapshot(index: snapshot.index, term: snapshot.term, confState: snapshot.confState))
     }
 
     // MARK: errors

@@ -22,7 +22,7 @@ final class QuotaCheck: Sendable {
 
     /// Returns false, and raises the alarm, if a request of `cost` bytes exceeds the quota.
     func admits(cost: Int) -> Bool {
-        if v3.quota.admits(cost: cost, inUse: v3.backend.inUseBytes) { return true }
+        if v3.quota.admits(cost: cost, inUse: v3.usedBytes) { return true }
         raiseNoSpace()
         return false
     }

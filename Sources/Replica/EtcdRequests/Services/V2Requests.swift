@@ -11,15 +11,23 @@ package import RuntimeCore
 
 /// Reads and writes of the v2 keys.
 package final class V2Requests: Sendable {
+    /// The time that a member may take to read a large `content` entry. Meanwhile it still reports
+    /// that it has no current copy, but needs no snapshot.
+    private static let contentMilliseconds: UInt64 = 20_000
+
     private let replica: Replica
     private let proposer: Proposer
     private let apply: any Port<ApplyInput>
     private let peers: any PeerConnectivity
+    private let longReads: BoundedExecutor
+    /// Until when other members may still be reading the last `content` entry.
+    private let contentEnd = Locked(Instant(nanoseconds: 0))
 
     init(
         _ replica: Replica, proposer: Proposer, apply: any Port<ApplyInput>,
-        peers: any PeerConnectivity
+        peers: any PeerConnectivity, longReads: BoundedExecutor
     ) {
+        self.longReads = longReads
         self.replica = replica
         self.proposer = proposer
         self.apply = apply
@@ -32,6 +40,25 @@ package final class V2Requests: Sendable {
     /// Reads the local v2 keys.
     package func get(_ path: Bytes, recursive: Bool, sorted: Bool) -> Result<V2Event, V2Error> {
         v2State.get(path, recursive: recursive, sorted: sorted, now: replica.clock.now().wall)
+    }
+
+    /// Returns whether a read may list so many nodes that it would delay an event loop by
+    /// milliseconds.
+    package func isLong(_ read: V2Request) -> Bool {
+        v2State.count(at: read.path, recursive: read.recursive) > 10_000
+    }
+
+    /// Like `get`, on another thread. The reply is `.v2` or `.failed`.
+    ///
+    /// - Parameter client: its address, so that it cannot crowd out other clients.
+    package func get(_ read: V2Request, for client: String, address: ReplyAddress) {
+        let isQueued = longReads.submit(for: client) { [self] in
+            let result = get(read.path, recursive: read.recursive, sorted: read.sorted)
+            let status = replica.status
+            address.deliver(
+                .v2(result, raftIndex: status.committed.rawValue, raftTerm: status.term.rawValue))
+        }
+        if !isQueued { address.deliver(.failed(.tooManyRequests)) }
     }
 
     /// Why v2 writes are rejected; `nil` if they are not.
@@ -74,8 +101,8 @@ package final class V2Requests: Sendable {
     // MARK: Equal copies
 
     /// Suspends v2 writes while any member cannot store v2 keys. After the last such member has
-    /// left, makes all members' copies of the v2 keys equal again. Call it every few seconds on
-    /// every member.
+    /// left, makes all members' copies of the v2 keys equal again, and replaces a copy that is
+    /// lost. Call it every few seconds on every member.
     ///
     /// While the v2 API is not in use, no Raft entry is needed to suspend writes, because
     /// `writeError` rejects the first write. So the WAL of a mixed cluster contains nothing that
@@ -87,36 +114,81 @@ package final class V2Requests: Sendable {
         v2State.publish(rejectsBareRequests: reason != nil)
         guard members.clusterRelease.hasV2KeysEntries else { return }
         let keys = v2State.status
-        if keys.suspension == nil {
-            if let reason {
-                if v2State.isInUse { proposer.proposeInternal(.v2Keys(.suspend(reason: reason))) }
-            } else if !keys.isCurrent, needsV2Keys {
-                let name = members.local.map { $0.isStarted ? $0.name : "\($0.id)" } ?? "a member"
-                proposer.proposeInternal(
-                    .v2Keys(.suspend(reason: "\(name) has no current copy of them")))
-            }
-        } else if reason == nil, replica.status.leads(at: replica.clock.monotonic()),
-            let best = bestCopy(keys)
-        {
+        let now = replica.clock.monotonic()
+        let leads = replica.status.leads(at: now)
+        if let reason {
+            guard keys.suspension == nil, v2State.isInUse else { return }
+            proposer.proposeInternal(.v2Keys(.suspend(reason: reason)))
+        } else if keys.suspension != nil {
+            contentEnd.withLock { $0 = now.advanced(byMilliseconds: Self.contentMilliseconds) }
+            guard leads, let best = bestCopy(keys) else { return }
             if best == members.localID {
                 _ = apply.post(.proposeV2KeysContent)
             } else {
                 proposer.transferLeadership(to: best)
             }
+        } else if !keys.isCurrent {
+            requestCopy(leads: leads)
+        } else if leads, wereWritten, contentEnd.withLock({ now >= $0 }) {
+            for member in members.list where member.id != members.localID {
+                guard case .stored(_, isCurrent: false) = peers.v2Keys(of: member.id) else {
+                    continue
+                }
+                sendCopy(to: member)
+            }
         }
     }
 
-    /// Whether this member needs a current copy: the cluster has v2 keys, or its own clients could
-    /// write the first one.
-    private var needsV2Keys: Bool {
-        if v2State.isInUse { return true }
-        if replica.configuration.servesV2, names(ofMembersWith: .unknown) == nil { return true }
-        return members.list.contains { member in
-            guard case .stored(let lastChange, _) = peers.v2Keys(of: member.id) else {
-                return false
+    /// Has a snapshot sent to a follower without a current copy. If two have failed, for example
+    /// because its disk has no room for a second database, uses the smaller `content` entry.
+    private func sendCopy(to follower: Member) {
+        let failures = replica.status.failedV2Snapshots.withLock { $0[follower.id] } ?? 0
+        guard failures >= 2, v2State.savedBytes <= Limits.v2ContentBytesMax, suspend(for: follower)
+        else { return proposer.replaceV2Keys(of: follower.id) }
+        replica.status.failedV2Snapshots.withLock { $0[follower.id] = nil }
+    }
+
+    /// Proposes to suspend the keys until a `content` entry gives `member` a copy. Returns false,
+    /// and does nothing, while an unknown member would delay that entry.
+    @discardableResult
+    private func suspend(for member: Member?) -> Bool {
+        guard names(ofMembersWith: .unknown) == nil else { return false }
+        let name = member.map { $0.isStarted ? $0.name : "\($0.id)" } ?? "a member"
+        proposer.proposeInternal(.v2Keys(.suspend(reason: "\(name) has no current copy of them")))
+        return true
+    }
+
+    /// Whether any member is known to have had v2 keys.
+    private var wereWritten: Bool {
+        v2State.isInUse || v2State.lastChange > 0
+            || members.list.contains { member in
+                guard case .stored(let lastChange, _) = peers.v2Keys(of: member.id) else {
+                    return false
+                }
+                return lastChange > 0
             }
-            return lastChange > 0
+    }
+
+    /// Takes the next step to a current copy for this member. Only a leader has recent reports of
+    /// the other copies.
+    ///
+    /// A leader with a current copy sends this member a snapshot while writes go on. That needs a
+    /// quorum without this member, which two voters never have. In all other cases the keys are
+    /// suspended for a `content` entry.
+    private func requestCopy(leads: Bool) {
+        let voters = members.list.filter { !$0.isLearner }
+        if wereWritten, voters.count > 2 || members.isLocalLearner {
+            guard leads else { return }
+            let sources = voters.map(\.id).filter {
+                guard case .stored(_, let isCurrent) = peers.v2Keys(of: $0) else { return false }
+                return isCurrent && $0 != members.localID
+            }
+            if let source = sources.first(where: { peers.activeSince($0) != nil }) {
+                return proposer.transferLeadership(to: source)
+            }
         }
+        // Without keys, a copy is needed only for the first write of this member's clients.
+        if wereWritten || replica.configuration.servesV2 { suspend(for: members.local) }
     }
 
     /// Why v2 writes must be suspended, with the names of the members that cannot store them; `nil`

@@ -43,27 +43,35 @@ extension Applier {
             v2State.updateStatus { $0.suspension = reason }
             logger.warning(
                 "v2 keys are read-only from now on", metadata: ["reason": "\(reason)"])
-        case .content(let store, let term):
+        case .content(let store, let term, let digest):
             // In another term, requests may have been applied since the store was saved.
             if isObsolete || entry.index <= v2State.status.index || entry.term != term { break }
-            replaceStore(by: store, at: entry.index, &replies)
+            let isEqual = digest != nil && digest == v2State.digest
+            let isRead = replaceStore(by: isEqual ? nil : store, at: entry.index, &replies)
+            // Members with an equal copy accept writes again. Without a digest, all members fail.
+            if !isRead, digest != nil { v2State.updateStatus { $0.outdate() } }
         }
         return .none
     }
 
+    /// - Parameter compressed: the leader's store; `nil` if this member has the same keys.
+    /// - Returns: false if that store cannot be read.
     private func replaceStore(
-        by compressed: Bytes, at index: LogIndex, _ replies: inout ReplyBatches
-    ) {
+        by compressed: Bytes?, at index: LogIndex, _ replies: inout ReplyBatches
+    ) -> Bool {
         do {
-            let store = Bytes(try Gzip.decompressed(compressed, bytesMax: Limits.v2StoreBytesMax))
-            let ended = try v2State.replace(by: store, at: index, membership: members.snapshot)
+            let image = try compressed.map {
+                try V2Image(saved: Bytes(Gzip.decompressed($0, bytesMax: Limits.v2StoreBytesMax)))
+            }
+            let ended = v2State.replace(by: image, at: index, membership: members.snapshot)
             for watch in ended { replies.add(watch, .v2WatchEnded) }
             logger.info(
                 "v2 keys are equal on all members, and writable again",
-                metadata: ["size-bytes": "\(store.count)", "index": "\(index)"])
+                metadata: ["size-bytes": "\(v2State.savedBytes)", "index": "\(index)"])
+            return true
         } catch {
-            // Every member fails in the same way, so their states stay equal.
             logger.error("cannot read the v2 keys of the leader", metadata: ["error": "\(error)"])
+            return false
         }
     }
 
@@ -162,8 +170,9 @@ extension Applier {
                 request.path, isDirectory: request.isDirectory, recursive: request.recursive,
                 now: now)
         case .quorumGet:
-            return try store.get(
-                request.path, recursive: request.recursive, sorted: request.sorted, now: now)
+            // Only members of etcd propose lists, and they make the response for their client.
+            return try store.find(request.path, recursive: request.recursive)
+                .event(now: now, isShallow: true)
         case .get, .expireKeys, .other:
             throw V2Error(.raftInternal, cause: ServerError.unknownMethod.text)
         }

@@ -88,7 +88,7 @@ struct V3Applier {
         if cost > 0, v3State.alarms.isOutOfSpace {
             return .now(.failure(.databaseSpaceExceeded))
         }
-        let inUse = v3State.views.backend.inUseBytes
+        let inUse = v3State.views.usedBytes
         let fits = cost == 0 || v3State.views.quota.admits(cost: cost, inUse: inUse)
         defer { v3State.publishEvents() }
         do {

@@ -92,13 +92,16 @@ package enum ClusterRecords {
 
     // MARK: complete membership
 
-    /// Returns a serialized v2 store that contains only the membership records, as in the snapshots
-    /// of etcd 3.6 and later.
-    package static func saved(_ cluster: Cluster) -> Bytes {
+    /// Returns a v2 store that contains only the membership records, as in the snapshots of etcd
+    /// 3.6 and later.
+    package static func image(of cluster: Cluster) -> V2Image {
         let store = V2Store()
         write(cluster, to: store)
-        return Bytes(store.save())
+        return store.image
     }
+
+    /// Returns that store in etcd's format.
+    package static func saved(_ cluster: Cluster) -> Bytes { Bytes(image(of: cluster).save()) }
 
     /// Updates the membership records in `store` to match `cluster`. Stores that were equal on two
     /// members stay equal.

@@ -1,63 +1,61 @@
-//  The v2 keys in the database. Snapshot files of clusters from version 3.6 on do not contain them,
-//  and backups consist of the database alone (V2Keys.md). etcd ignores the bucket.
+//  Keeps the copy of the v2 keys in the database up to date. Snapshot files of clusters from
+//  version 3.6 on do not contain the keys, and backups consist of the database alone (V2Keys.md,
+//  "The copy in the database"). etcd ignores the bucket.
 
-import Bolt
 package import EtcdBackend
 import EtcdMembership
-package import EtcdProto
 import EtcdV2Store
-import Protobuf
 package import Raft
-package import RuntimeCore
+import RuntimeCore
 
-/// Saves and loads the copy of the v2 store in the database. The copy consists of a header with its
-/// status, and chunks of equal size.
+/// Appends the changes of the v2 store to its copy in the database, and replaces the image of that
+/// copy in steps. The work of a call does not depend on the size of the store, except in `finish`.
+/// Use on the thread of the backend.
 package struct V2KeysRecords {
-    static let bucket = Bucket(name: Bytes("v2_keys"), number: 10)
-    private static let headerKey = Bytes("status")
-    /// The size of a chunk. It is small, so that the database easily finds enough consecutive free
-    /// pages.
-    private static let chunkBytes = 1 << 16
+    package struct Settings: Sendable {
+        /// How much of an image is added to one commit.
+        package var stepBytes: Int
+        /// A new image is due when the copy is this many times as large as the store. With 2, an
+        /// image costs at most as much as the changes or deletes since the last one.
+        let growthFactor: Int
 
-    package init() {}
-
-    /// The size and the checksum of a saved store.
-    private struct Extent: Hashable {
-        var count: Int
-        var checksum: UInt32
+        package init(stepBytes: Int = 512 << 10, growthFactor: Int = 2) {
+            self.stepBytes = stepBytes
+            self.growthFactor = growthFactor
+        }
     }
 
-    /// What was last written to the database. If the store index and the last change are still the
-    /// same, only the statistics can differ, so the store need not be written again.
-    private var written: (storeIndex: UInt64, status: V2KeysStatus, extent: Extent)?
+    static let bucket = Bucket(name: Bytes("v2_keys"), number: 10)
+    /// The size of a commit of `finish`, for which no client waits.
+    private static let commitBytes = 8 << 20
 
-    /// The size of the saved store; 0 before the first `save`.
-    package var savedBytes: Int { written?.extent.count ?? 0 }
+    private let backend: Backend
+    private let settings: Settings
+    /// What the database contains.
+    private var header = V2KeysHeader()
+    /// Whether the changes of the store continue that copy. If not, the store needs a new image.
+    private var isInStep = false
+    /// The copy that is being written, and the rest of its image.
+    private var next: (header: V2KeysHeader, parts: V2Image.Parts)?
+    /// The keys of the records that are deleted, unless a copy contains them.
+    private var unused: [Bytes] = []
+    /// The size of the changes since the last step, or since the beginning of the new copy.
+    private var appendedBytes = 0
+    /// The size of all chunks in the bucket.
+    package private(set) var bytes = 0
 
-    /// Adds the v2 store and its status to the next commit. The store is skipped if the database
-    /// already contains it. `index` must be the last applied entry.
-    ///
-    /// - Parameter saved: the encoded store, if the caller has it.
-    package mutating func save(
-        _ v2State: V2State, as saved: Bytes? = nil, at index: LogIndex, _ term: Term,
-        in backend: Backend
-    ) {
-        var (status, storeIndex) = v2State.statusAndStoreIndex
-        status.index = index
-        status.term = term
-        status.lastBareRequest = v2State.lastBareRequest
-        v2State.noteSaved()
-        let extent: Extent
-        if let written, written.storeIndex == storeIndex,
-            written.status.lastChange == status.lastChange
-        {
-            if written.status == status { return }
-            extent = written.extent
-        } else {
-            extent = V2KeysRecords.put(saved ?? Bytes(v2State.save()), in: backend)
+    package init(in backend: Backend, settings: Settings = Settings()) {
+        self.backend = backend
+        self.settings = settings
+        if let record = backend.get(Self.bucket, key: V2KeysHeader.key) {
+            header = (try? V2KeysHeader(decoding: record)) ?? header
         }
-        V2KeysRecords.put(status, extent, in: backend)
-        written = (storeIndex, status, extent)
+        backend.scan(Self.bucket, from: .empty, to: nil) { key, value in
+            let key = Bytes(Array(key))
+            if !header.contains(key) { unused.append(key) }
+            if key != V2KeysHeader.key { bytes += value.count }
+            return true
+        }
     }
 
     /// Returns whether the database has the only copy of the v2 keys, because snapshots contain
@@ -68,210 +66,146 @@ package struct V2KeysRecords {
             || DatabaseRecords.schemaVersion(in: backend).hasV2KeysEntries
     }
 
-    /// Forgets what was written. Call it when the database or the store has been replaced.
-    package mutating func reset() { written = nil }
+    /// Whether a new image is being written.
+    package var isSaving: Bool { next != nil }
 
-    // MARK: received databases
+    private var chunkBytes: Int { min(settings.stepBytes, V2KeysHeader.chunkBytes) }
 
-    /// Writes this member's v2 keys into the received database at `path`, unless that database has
-    /// newer v2 keys. The received database is about to replace the member's own, whose keys may be
-    /// the only complete copy in the cluster. A later startup uses them as a copy that is not
-    /// current.
-    package static func keep(
-        _ status: V2KeysStatus, _ store: () -> Bytes, of current: Backend, in path: String
-    ) throws(BackendError) {
-        if status.lastChange == 0 { return }
-        let received = try current.openReceived(path)
-        defer { received.close() }
-        if let (other, _) = try? header({ received.get(bucket, key: $0) }) {
-            let applied = DatabaseRecords.appliedIndex(in: received)
-            let isComplete = other.isCurrent && other.index >= applied
-            if isComplete || other.lastChange >= status.lastChange { return }
-        }
-        put((status: status, store: store()), in: received)
-        try received.commit()
+    /// Continues the copy in the database, from which the store has just been loaded.
+    package mutating func follow(_ v2State: V2State) {
+        v2State.change { $0.recordChanges() }
+        isInStep = true
     }
 
-    /// Writes the v2 keys that are saved in the `current` database into the received database at
-    /// `path`, unless that has newer ones.
-    package static func keep(of current: Backend, in path: String) throws(BackendError) {
-        guard let (status, store) = try? load(from: current) else { return }
-        try keep(status, { store }, of: current, in: path)
-    }
-
-    // MARK: format
-
-    /// Adds the result of `load` to the next commit of another database.
-    package static func put(_ record: (status: V2KeysStatus, store: Bytes), in backend: Backend) {
-        put(record.status, put(record.store, in: backend), in: backend)
-    }
-
-    private static func put(_ store: Bytes, in backend: Backend) -> Extent {
-        var number = 0
-        while number * chunkBytes < store.count {
-            let start = number * chunkBytes
-            let end = min(start + chunkBytes, store.count)
-            backend.put(bucket, key: key(number), value: Bytes(store[start..<end].array))
-            number += 1
-        }
-        while backend.get(bucket, key: key(number)) != nil {
-            backend.delete(bucket, key: key(number))
-            number += 1
-        }
-        return Extent(count: store.count, checksum: CRC32C.checksum(store))
-    }
-
-    private static func key(_ number: Int) -> Bytes {
-        withUnsafeBytes(of: UInt32(number).bigEndian) { Bytes(Array($0)) }
-    }
-
-    private static func put(_ status: V2KeysStatus, _ extent: Extent, in backend: Backend) {
-        var fields: [UInt8] = []
-        fields.appendField(1, status.index.rawValue)
-        fields.appendField(2, status.term.rawValue)
-        if let suspension = status.suspension { fields.appendField(3, suspension) }
-        fields.appendField(4, status.isCurrent)
-        fields.appendField(5, status.lastChange.rawValue)
-        fields.appendField(6, status.lastBareRequest.rawValue)
-        fields.appendField(7, UInt64(extent.count))
-        fields.appendField(8, UInt64(extent.checksum))
-        var header: [UInt8] = []
-        header.appendField(1, UInt64(CRC32C.checksum(Bytes(fields))))
-        header.appendField(2, Bytes(fields))
-        backend.put(bucket, key: headerKey, value: Bytes(header))
-    }
-
-    /// Why the v2 keys in the database cannot be used; `nil` if they can, or if there are none.
-    package static func corruption(in backend: Backend) -> V2KeysCorruption? {
-        do throws(V2KeysCorruption) {
-            _ = try load(from: backend)
-            return nil
-        } catch {
-            return error
-        }
-    }
-
-    /// Returns the clients' v2 keys in the database as key-value pairs; `nil` if it has no saved
-    /// store. The key of a directory ends with a slash. The `lease` field of a pair is 1 if the
-    /// node or a directory above it has a TTL.
+    /// Brings the copy up to the last applied entry with the next commit.
     ///
-    /// - Throws: if the keys are corrupted, or are not those of the database's applied index.
-    package static func keys(in backend: Backend) throws -> [KeyValue]? {
-        guard let record = try load(from: backend) else { return nil }
-        guard record.status.isCurrent,
-            record.status.index == DatabaseRecords.appliedIndex(in: backend)
-        else {
-            throw V2KeysCorruption(
-                description: "the v2 keys in this file may be older than the rest of it, because "
-                    + "its member had no current copy or had not saved it; use another backup")
+    /// - Returns: false if that needs a new image first, which `step` then writes.
+    package mutating func update(_ v2State: V2State, at index: LogIndex, _ term: Term) -> Bool {
+        append(from: v2State, at: index, term)
+        if !isInStep, next == nil {
+            begin(v2State, at: index, term)
+            writeStep()
         }
-        let store = V2Store()
-        try store.recover(record.store)
-        let namespace = Bytes("/1")
-        let root = store.tree(at: namespace, now: WallTime(unixNanoseconds: 0))
-        var open = (root?.nodes ?? []).map { (node: $0, expires: false) }
-        var pairs: [KeyValue] = []
-        while let next = open.popLast() {
-            let expires = next.expires || next.node.expiration != nil
-            var key = next.node.key.dropFirst(namespace.count).array
-            if next.node.isDirectory { key.append(UInt8(ascii: "/")) }
-            pairs.append(
-                KeyValue(key: Bytes(key), value: next.node.value ?? .empty, lease: expires ? 1 : 0))
-            open += next.node.nodes.map { (node: $0, expires: expires) }
-        }
-        return pairs
+        return isInStep
     }
 
-    /// Returns the status and the encoded store in the database; `nil` if there are none.
-    package static func load(from backend: Backend) throws(V2KeysCorruption) -> (
-        status: V2KeysStatus, store: Bytes
-    )? {
-        try load(bytesMax: backend.views.sizeBytes) { backend.get(bucket, key: $0) }
+    /// Does the work that is due. Call it after each run of the apply role, and commit when the
+    /// backend requests it.
+    package mutating func step(_ v2State: V2State, at index: LogIndex, _ term: Term) {
+        if v2State.changedBytes >= chunkBytes { append(from: v2State, at: index, term) }
+        guard !backend.isCommitRequested, !backend.isOutOfSpace else { return }
+        // Until a new image is needed, a bucket that is not in step stays as it is.
+        if next == nil, !isInStep || unused.isEmpty {
+            let size = isInStep ? header.image.bytes + header.changedBytes : bytes
+            guard size > settings.growthFactor * v2State.savedBytes + settings.stepBytes,
+                isInStep ? header.changedBytes + v2State.changedBytes > 0 : v2State.isCurrent
+            else { return }
+            begin(v2State, at: index, term)
+        }
+        // A new copy must not be older than the one that it replaces.
+        append(from: v2State, at: index, term)
+        writeStep()
+        backend.requestCommit()
     }
 
-    /// Like `load(from:)`, for a database that a member may be using. Fails if the member saves its
-    /// keys during the call.
-    package static func load(unlocked path: String, in fileSystem: any FileSystem) throws -> (
-        status: V2KeysStatus, store: Bytes
-    )? {
-        let values = try UnlockedReader.contents(ofBucket: bucket.name, path: path, in: fileSystem)
-        if values[headerKey] == nil, !values.isEmpty {
-            throw V2KeysCorruption(description: "the saved v2 keys have no status")
-        }
-        return try load(bytesMax: values.count * chunkBytes) { values[$0] }
-    }
-
-    private static func load(bytesMax: Int, _ value: (Bytes) -> Bytes?) throws(V2KeysCorruption)
-        -> (
-            status: V2KeysStatus, store: Bytes
-        )?
-    {
-        guard let (status, extent) = try header(value) else { return nil }
-        var store: [UInt8] = []
-        store.reserveCapacity(min(extent.count, bytesMax))
-        var number = 0
-        while store.count < extent.count, let chunk = value(key(number)) {
-            store.append(contentsOf: chunk)
-            number += 1
-        }
-        let content = Bytes(store)
-        guard content.count == extent.count, CRC32C.checksum(content) == extent.checksum else {
-            throw V2KeysCorruption(
-                description: "the saved v2 keys have \(content.count) bytes of \(extent.count), or "
-                    + "a wrong checksum")
-        }
-        return (status, content)
-    }
-
-    private static func header(_ value: (Bytes) -> Bytes?) throws(V2KeysCorruption) -> (
-        status: V2KeysStatus, extent: Extent
-    )? {
-        guard let header = value(headerKey) else { return nil }
-        do throws(ProtobufError) {
-            var checksum: UInt64 = 0
-            var fields = Bytes.empty
-            var reader = ProtobufReader(header)
-            while let field = try reader.next() {
-                switch field {
-                case 1: checksum = try reader.unsigned()
-                case 2: fields = try reader.bytes()
-                default: try reader.skip()
-                }
-            }
-            guard checksum == UInt64(CRC32C.checksum(fields)) else {
-                throw .invalidValue(field: 1, checksum)
-            }
-            return try status(from: fields)
-        } catch {
-            throw V2KeysCorruption(
-                description: "the status of the saved v2 keys is corrupted: \(error)")
+    /// Completes the new image if the store has no copy without it, and deletes the old one. Makes
+    /// all commits but the last.
+    package mutating func finish() throws(BackendError) {
+        if isInStep { return }
+        while next != nil || !unused.isEmpty {
+            if backend.pendingBytes >= Self.commitBytes { try backend.commit() }
+            writeStep()
         }
     }
 
-    private static func status(from fields: Bytes) throws(ProtobufError) -> (V2KeysStatus, Extent) {
-        var status = V2KeysStatus()
-        var extent = Extent(count: 0, checksum: 0)
-        var reader = ProtobufReader(fields)
-        while let field = try reader.next() {
-            switch field {
-            case 1: status.index = LogIndex(try reader.unsigned())
-            case 2: status.term = Term(try reader.unsigned())
-            case 3: status.suspension = try reader.text()
-            case 4: status.isCurrent = try reader.bool()
-            case 5: status.lastChange = LogIndex(try reader.unsigned())
-            case 6: status.lastBareRequest = LogIndex(try reader.unsigned())
-            case 7: extent.count = Int(clamping: try reader.unsigned())
-            case 8: extent.checksum = UInt32(truncatingIfNeeded: try reader.unsigned())
-            default: try reader.skip()
-            }
+    /// Begins a new copy.
+    mutating func begin(_ copy: SavedV2Keys) {
+        appendedBytes = 0
+        // Tools take a bucket that has chunks but no header for a corrupted one.
+        if backend.get(Self.bucket, key: V2KeysHeader.key) == nil { putHeader() }
+        next = (
+            V2KeysHeader(
+                status: copy.status, image: header.image.next, changes: header.changes.next),
+            copy.image.parts(bytes: chunkBytes, isExact: true)
+        )
+    }
+
+    private mutating func begin(_ v2State: V2State, at index: LogIndex, _ term: Term) {
+        append(from: v2State, at: index, term)
+        v2State.change { $0.recordChanges() }
+        begin(v2State.copy(at: index, term))
+    }
+
+    /// Adds the latest changes of the store, and its status, to the present and the next copy.
+    private mutating func append(from v2State: V2State, at index: LogIndex, _ term: Term) {
+        guard let changes = v2State.takeChanges() else {
+            // The store has been replaced.
+            if let next { unused += Array(next.header.image.keys) + next.header.changes.keys }
+            isInStep = false
+            next = nil
+            return
         }
-        return (status, extent)
+        guard isInStep || next != nil else { return }
+        let before = header
+        var chunk: [UInt8] = []
+        for position in changes.indices {
+            changes[position].encode(into: &chunk)
+            guard chunk.count >= chunkBytes || position == changes.count - 1 else { continue }
+            let value = Bytes(exchange(&chunk, with: []))
+            var key = Bytes.empty
+            updateHeaders { key = $0.changes.append(value) }
+            put(value, at: key)
+            appendedBytes += value.count
+        }
+        let changedBytes = changes.reduce(0) { $0 + $1.bytes }
+        let status = v2State.status(at: index, term)
+        let counters = v2State.statistics.counters
+        updateHeaders {
+            $0.changedBytes += changedBytes
+            // Reads change the counters, but are no reason for a commit.
+            if $0.status != status || !changes.isEmpty { $0.counters = counters }
+            $0.status = status
+        }
+        if header != before { putHeader() }
+    }
+
+    private mutating func updateHeaders(_ body: (inout V2KeysHeader) -> Void) {
+        if isInStep { body(&header) }
+        if next != nil { body(&next!.header) }
+    }
+
+    /// Deletes some unused records, and writes a part of the new image. Its last part makes the
+    /// new copy the present one, in the same commit.
+    private mutating func writeStep() {
+        // A step outweighs the changes since the last one, so that any load lets the work end.
+        let size = settings.stepBytes + exchange(&appendedBytes, with: 0)
+        let goal = bytes - 4 * size
+        while bytes > goal, let key = unused.popLast() {
+            if !header.contains(key), next?.header.contains(key) != true { put(nil, at: key) }
+        }
+        var written = 0
+        while written < size, let part = next?.parts.next() {
+            put(Bytes(part), at: next!.header.image.append(Bytes(part)))
+            written += part.count
+        }
+        guard let (finished, parts) = next, parts.isFinished else { return }
+        unused += Array(header.image.keys) + header.changes.keys
+        header = finished
+        isInStep = true
+        next = nil
+        putHeader()
+    }
+
+    private mutating func put(_ chunk: Bytes?, at key: Bytes) {
+        bytes += (chunk?.count ?? 0) - (backend.get(Self.bucket, key: key)?.count ?? 0)
+        guard let chunk else { return backend.delete(Self.bucket, key: key) }
+        backend.put(Self.bucket, key: key, value: chunk)
+    }
+
+    private func putHeader() {
+        backend.put(Self.bucket, key: V2KeysHeader.key, value: header.encoded)
     }
 }
 
-/// The error for v2 keys in the database that cannot be read.
-package struct V2KeysCorruption: Error, Sendable, CustomStringConvertible {
-    package let description: String
-
-    package init(description: String) { self.description = description }
-}
+@available(*, unavailable)
+extension V2KeysRecords: Sendable {}

@@ -125,7 +125,7 @@ package enum BackupKeys {
             members: Set(cluster.members.map(\.id.rawValue)),
             history: LineageRecord(in: backend).lineage.id.text)
         guard let range else {
-            guard let pairs = try V2KeysRecords.keys(in: backend) else {
+            guard let pairs = try SavedV2Keys.keys(in: backend) else {
                 throw ToolError("\(name) has no v2 keys; backups made by etcd do not contain them")
             }
             return BackupReader.Content(file: name, revision: 0, pairs: pairs, origin: origin)

@@ -27,6 +27,6 @@ struct BackupContent {
         all.countOnly = true
         revision = store.reader.currentRevision
         v3Keys = Int64(try store.reader.range(all).count)
-        v2Keys = (try? V2KeysRecords.keys(in: backend))?.count ?? 0
+        v2Keys = (try? SavedV2Keys.keys(in: backend))?.count ?? 0
     }
 }

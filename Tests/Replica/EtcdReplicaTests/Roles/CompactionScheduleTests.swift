@@ -2,6 +2,7 @@
 
 import EtcdBackend
 import EtcdMVCC
+import EtcdMembership
 import EtcdProto
 import Raft
 import RuntimeCore
@@ -45,7 +46,7 @@ struct CompactionScheduleTests {
         database.close()
         return Snapshot(
             metadata: SnapshotMetadata(confState: state, index: index, term: 1),
-            data: Bytes(V2State().save()))
+            data: ClusterRecords.saved(Cluster()))
     }
 
     @Test("the duration of a compaction does not include one that a received snapshot ended")

@@ -59,7 +59,8 @@ struct SimulatedArchive {
         guard replay.index >= backup.index else {
             throw Violation(description: "\(backup) ends at entry \(replay.index)")
         }
-        guard replay.index < period.end else { return }
+        // A member without current v2 keys makes a backup if no other member does.
+        guard replay.index < period.end, replay.v2State.isCurrent else { return }
         let reachable = replay.index + 1...period.end
         let observed = random.oneIn(3) ? [] : v2Keys.keys.filter(reachable.contains).sorted()
         let target =

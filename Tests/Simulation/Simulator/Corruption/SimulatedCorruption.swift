@@ -15,8 +15,8 @@ final class SimulatedCorruption {
 
     private unowned let cluster: SimulatedCluster
     private var random: RandomSource
-    /// For each member, its files at an earlier time.
-    private var copies: [Int: [String: [UInt8]]] = [:]
+    /// For each member, its files at an earlier time. A member that rejoins has another ID.
+    private var copies: [MemberID: [String: [UInt8]]] = [:]
     /// The peer URLs of the machines whose files may still be corrupted.
     private var affected: [String] = []
 
@@ -49,7 +49,7 @@ final class SimulatedCorruption {
                 try strike(choices[random.below(choices.count)])
             }
             for member in choices where !affected.contains(member.peerURL) && random.oneIn(2) {
-                copies[member.number] = files(of: member)
+                copies[member.id] = files(of: member)
             }
             planNext()
         }
@@ -70,7 +70,7 @@ final class SimulatedCorruption {
             cluster.occurrences[.corruptedLeader] += 1
         }
         let isSmall = cluster.plan.memberCount < 3
-        let older = !isSmall && random.oneIn(6) ? copies[member.number] : nil
+        let older = !isSmall && random.oneIn(6) ? copies[member.id] : nil
         if older != nil || random.oneIn(3) {
             try cluster.crash(member, restartAfter: UInt64(1 + random.below(1_000)) * 1_000_000)
         }

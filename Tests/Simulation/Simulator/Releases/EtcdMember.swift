@@ -87,8 +87,7 @@ extension Release {
     /// Returns the data of a snapshot as etcd writes it.
     func write(_ snapshot: Snapshot) throws -> Snapshot {
         if storesV2Keys { return snapshot }
-        let store = V2Store()
-        try store.recover(snapshot.data)
+        let store = V2Store(try V2Image(saved: snapshot.data))
         // Generated from the membership.
         let written = V2Store()
         for record in store.membershipRecords {
@@ -96,7 +95,7 @@ extension Release {
                 record.key, isDirectory: false, value: record.value ?? .empty, unique: false,
                 expiration: nil, now: .simulationStart)
         }
-        return Snapshot(metadata: snapshot.metadata, data: Bytes(written.save()))
+        return Snapshot(metadata: snapshot.metadata, data: Bytes(written.image.save()))
     }
 
     /// Checks the data of a snapshot that was received or found at startup.
@@ -104,8 +103,7 @@ extension Release {
     /// - Throws: if the program would stop.
     func check(_ snapshot: Snapshot) throws {
         guard version.line == .etcd36 else { return }
-        let store = V2Store()
-        try store.recover(snapshot.data)
+        let store = V2Store(try V2Image(saved: snapshot.data))
         if let key = store.userKeys.first {
             throw Violation(
                 description: "\(self) stops at snapshot \(snapshot.metadata.index), which holds "

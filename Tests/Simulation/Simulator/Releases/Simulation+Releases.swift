@@ -25,6 +25,20 @@ extension Simulation {
         try releases.finish(in: cluster)
     }
 
+    /// Marks the v2 keys of a member as not current, once in a run, if three voters have them.
+    /// `Workload` then checks that the other members reject no write.
+    func loseV2Keys(of member: SimulatedMember) {
+        let states = cluster.members.map { $0.process?.v2State }
+        guard plan.releases.kind == .uniform, !plan.changesMembership, plan.corruption == nil,
+            plan.joining == nil, states.count >= 3, cluster.occurrences[.lostV2Keys] == 0,
+            cluster.checkers.v2Log.lastCarrier > 0,
+            states.allSatisfy({ $0?.isCurrent == true && $0!.lastChange > 0 })
+        else { return }
+        cluster.trace.add(cluster.time.now, member.number, "loses its v2 keys")
+        cluster.occurrences[.lostV2Keys] += 1
+        member.process?.v2State.updateStatus { $0.outdate() }
+    }
+
     /// Whether all members run, and one of them leads.
     private var hasStarted: Bool {
         leader != nil && cluster.hasStarted(\.isRunning)

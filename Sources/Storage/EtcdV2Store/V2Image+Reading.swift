@@ -11,31 +11,17 @@ package struct V2FormatError: Error, Sendable, Hashable, CustomStringConvertible
     package var description: String { "saved v2 store, byte \(offset): \(reason)" }
 }
 
-extension V2Store {
-    /// Replaces the content by a saved store and ends all watches. Changes nothing on failure.
-    package func recover(_ saved: Bytes) throws(V2FormatError) {
-        var reader = SavedStoreReader(saved)
+extension V2Image {
+    /// Reads a saved store.
+    ///
+    /// - Parameter more: returns the next part of the text after `saved`; `nil` at its end.
+    package init(saved: Bytes, more: (() -> Bytes?)? = nil) throws(V2FormatError) {
+        var reader = SavedStoreReader(json: TypedJSONReader(saved, more: more))
         try reader.read()
-        guard let root = reader.root else { throw reader.json.error("no root") }
-        self.root = root
-        treeBytes = Self.size(ofContentOf: root, pathBytes: 0)
-        currentIndex = reader.currentIndex
-        statistics = reader.statistics
-        history = reader.history
-        expiries = reader.expiries
-        hub.dropAll()
-    }
-
-    /// Replaces the content by that of `other`, which must not be used any more, and ends all
-    /// watches.
-    package func replace(by other: V2Store) {
-        root = other.root
-        treeBytes = other.treeBytes
-        currentIndex = other.currentIndex
-        statistics = other.statistics
-        history = other.history
-        expiries = other.expiries
-        hub.dropAll()
+        guard let root = reader.root, root.isDirectory else { throw reader.json.error("no root") }
+        self.init(
+            root: root, history: reader.history, currentIndex: reader.currentIndex,
+            statistics: reader.statistics)
     }
 }
 
@@ -44,23 +30,18 @@ extension V2Store {
 private struct SavedStoreReader {
     /// The highest valid store index in a saved store. It leaves room for future changes.
     private static let indexMax = UInt64(Int64.max)
-    private static let noTime = Bytes("\(V2Store.noTime)")
+    private static let noTime = Bytes("\(V2Image.noTime)")
 
     var json: TypedJSONReader
     var root: V2Node?
     var currentIndex: UInt64 = 0
     var statistics = V2Statistics()
     var history = V2History()
-    var expiries = V2ExpiryHeap()
-    /// The path of the current node.
-    private var path: [UInt8] = []
-
-    init(_ saved: Bytes) { json = TypedJSONReader(saved) }
 
     mutating func read() throws(V2FormatError) {
         try object { (reader, name) throws(V2FormatError) in
             switch name {
-            case "Root": reader.root = try reader.node(depth: 0)
+            case "Root": reader.root = try reader.node(at: Bytes("/"), depth: 0)
             case "WatcherHub": try reader.watcherHub()
             case "CurrentIndex": reader.currentIndex = try reader.index()
             case "Stats": try reader.counters()
@@ -110,44 +91,44 @@ private struct SavedStoreReader {
 
     // MARK: Tree
 
-    private mutating func node(depth: Int) throws(V2FormatError) -> V2Node {
+    private mutating func node(at path: Bytes, depth: Int) throws(V2FormatError) -> V2Node {
         if depth > V2Store.depthMax { throw json.error("nested too deeply") }
-        let node = V2Node(value: .empty, index: 0)
+        var (createdIndex, modifiedIndex): (UInt64, UInt64) = (0, 0)
+        var expiration: WallTime?
+        var value = Bytes.empty
+        var directory: V2Node?
         try object { (reader, name) throws(V2FormatError) in
             switch name {
-            case "CreatedIndex": node.createdIndex = try reader.index()
-            case "ModifiedIndex": node.modifiedIndex = try reader.index()
-            case "ExpireTime":
-                guard let time = try reader.time() else { break }
-                let place = reader.path.isEmpty ? [V2Path.slash] : reader.path
-                reader.expiries.set(time, of: node, at: Bytes(place))
-            case "Value": node.value = try reader.json.string().compacted
-            case "Children": try reader.children(of: node, depth: depth)
+            case "CreatedIndex": createdIndex = try reader.index()
+            case "ModifiedIndex": modifiedIndex = try reader.index()
+            case "ExpireTime": expiration = try reader.time()
+            case "Value": value = try reader.json.string().compacted
+            case "Children": directory = try reader.directory(at: path, depth: depth)
             default: try reader.json.skipValue()
             }
         }
+        var node = directory ?? V2Node(path: path, value: value, index: 0)
+        node.createdIndex = createdIndex
+        node.modifiedIndex = modifiedIndex
+        if depth > 0 { node.expiration = expiration }
         return node
     }
 
-    private mutating func children(of node: V2Node, depth: Int) throws(V2FormatError) {
-        guard try json.beginObject() else { return }
-        node.children = [:]
-        let length = path.count
-        while let name = try json.nextName()?.array {
-            if name.isEmpty || name.contains(V2Path.slash) || name == Array(".".utf8)
-                || name == Array("..".utf8)
-            {
-                throw json.error("no name of a node")
+    /// Reads the children of the node at `path`. Returns `nil` for a file, which has none.
+    private mutating func directory(at path: Bytes, depth: Int) throws(V2FormatError) -> V2Node? {
+        guard try json.beginObject() else { return nil }
+        var directory = V2Node(path: path, value: nil, index: 0)
+        let parent = V2Path(path)
+        while let name = try json.nextName() {
+            let isName = name.withBuffer {
+                !$0.contains(V2Path.slash) && !V2Path.isRelative($0[...])
             }
-            path.append(V2Path.slash)
-            path.append(contentsOf: name)
-            let child = try self.node(depth: depth + 1)
-            path.removeLast(path.count - length)
+            guard isName else { throw json.error("no name of a node") }
+            let child = try node(at: parent.appending(V2Name(name)).bytes, depth: depth + 1)
             // Names that are not valid UTF-8 may have become equal; as in Go, the last one is kept.
-            if let earlier = node.children?.updateValue(child, forKey: V2Name(Bytes(name))) {
-                expiries.removeTree(earlier)
-            }
+            directory.put(child, at: child.path)
         }
+        return directory
     }
 
     // MARK: History

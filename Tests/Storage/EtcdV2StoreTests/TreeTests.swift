@@ -1,0 +1,115 @@
+//  Large directories, images of the store, and recorded changes.
+
+import EtcdV2Store
+import RuntimeCore
+import TestSupport
+import Testing
+
+@Suite("Tree", .oneAtATime)
+struct TreeTests {
+    private func text(_ image: V2Image, partBytes: Int = 100) -> [UInt8] {
+        Array(image.parts(bytes: partBytes, isExact: true).joined())
+    }
+
+    @Test("a directory that grows and shrinks keeps its order and its totals", arguments: 1...4)
+    func largeDirectory(seed: UInt64) throws {
+        var random = RandomSource(seed: seed)
+        let store = V2Store()
+        var deadlines: [String: Int64] = [:]
+        for step in 0..<9_000 {
+            let key = "/d/\(seed == 1 ? 10_000 + step % 1_500 : random.below(1_500))"
+            if random.below(9_000) >= step {
+                deadlines[key] = Int64(1 + random.below(100_000))
+                try store.put(key, "\(step)", expires: time(deadlines[key]!))
+            } else if deadlines.removeValue(forKey: key) != nil {
+                try store.remove(key)
+            }
+            guard step % 300 == 299 else { continue }
+            let listed = try store.read("/d").node.nodes.map { $0.key.dropFirst(2).text }
+            #expect(listed == deadlines.keys.sorted())
+            #expect(store.nextExpiration == deadlines.values.min().map { time($0) })
+            guard step % 3_000 == 2_999 else { continue }
+            let copy = V2Store(try V2Image(saved: Bytes(store.save())))
+            #expect(copy.checksum == store.checksum && copy.savedBytes == store.savedBytes)
+        }
+        store.deleteExpired(upTo: time(100_000))
+        #expect(try store.read("/d").node.nodes.isEmpty && store.nextExpiration == nil)
+    }
+
+    @Test("the checksum is the sum that earlier versions compute node by node")
+    func checksum() throws {
+        let store = V2Store()
+        try store.put("/é/k", "vé")
+        let sum = ["/1", "/1/", "/1//kv"].reduce(0) { $0 &+ CRC32C.checksum(Bytes($1)) }
+        #expect(store.checksum == sum)
+    }
+
+    @Test("an image and a found directory do not see later writes")
+    func isolation() throws {
+        let store = V2Store()
+        for number in 0..<200 { try store.put("/d/\(number)", "old") }
+        let (image, saved) = (store.image, store.save())
+        let listing = try store.find(Bytes("/1/d"), recursive: true)
+        let listed = listing.event(now: time(0))
+        for number in 100..<300 { try store.put("/d/\(number)", "new") }
+        try store.remove("/d")
+        while store.hasDeleted { store.releaseDeleted() }
+        #expect(text(image) == saved && listing.event(now: time(0)) == listed)
+    }
+
+    @Test("a deleted directory is gone at once, and its memory is freed in steps")
+    func deletion() throws {
+        let store = V2Store()
+        for number in 0..<5_000 { try store.put("/d/\(number)", expires: time(5)) }
+        try store.remove("/d")
+        #expect(store.nextExpiration == nil && store.checksum == V2Store().checksum)
+        store.releaseDeleted()
+        #expect(store.hasDeleted)
+        store.releaseDeleted()
+        #expect(!store.hasDeleted)
+    }
+
+    @Test("a text in parts is read like a whole one, and keeps bytes that are not UTF-8")
+    func parts() throws {
+        let store = V2Store()
+        try store.recover(Bytes(SavedStoreTests.sample))
+        let path = Bytes(Array("/1/".utf8) + [0xFF, 0xC3])
+        _ = try store.set(
+            path, isDirectory: false, value: [0x80, 0x22], expiration: nil, refresh: false,
+            now: time(0))
+        let whole = Bytes(text(store.image))
+        for size in [1, 7, 1_000] {
+            var rest = whole
+            let image = try V2Image(saved: .empty) {
+                defer { rest = rest.dropFirst(size) }
+                return rest.isEmpty ? nil : rest.prefix(size)
+            }
+            #expect(V2Store(image).peek(path)?.value == [0x80, 0x22])
+            #expect(try image.save() == V2Image(saved: whole).save())
+        }
+    }
+
+    @Test("the time of the first expirations never passes the present")
+    func firstExpirations() throws {
+        let store = V2Store()
+        for second: Int64 in [5, 1, 4, 2, 3] { try store.put("/\(second)", expires: time(second)) }
+        let times = [1, 3, 5, 9].map { store.image.expiration(ofFirst: $0, until: time(4)) }
+        #expect(times == [time(1), time(3), time(4), time(4)])
+    }
+
+    @Test("a change that does not fit the store is rejected")
+    func foreignChange() throws {
+        let store = V2Store()
+        try store.put("/file")
+        let changes: [(V2Event.Action, String)] = [
+            (.update, "/1/none"), (.delete, "/1/none"), (.set, "/1/file/k"), (.delete, "/"),
+            (.set, "/1//k"),
+        ]
+        for (action, path) in changes {
+            #expect(throws: V2Error.self) {
+                try store.redo(V2Change(action, Bytes(path), time: time(0)))
+            }
+        }
+        #expect(store.currentIndex == 1)
+    }
+}
