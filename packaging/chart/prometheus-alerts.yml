@@ -88,6 +88,16 @@ groups:
           summary: "the database of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
           action: "Save a snapshot and compact the history, or raise --quota-backend-bytes; see space.md."
 
+      - alert: EtcdMemoryAlmostFull
+        expr: >-
+          sum without (kind) (etcd_swift_stored_memory_bytes{job=~".*etcd.*"})
+          / etcd_swift_stored_memory_limit_bytes > 0.8
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the stored data of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
+          action: "Give the member more memory, or delete data and compact; see space.md#the-memory-is-full."
+
       # The WAL grows in segments of 64 MB. A snapshot or a repair needs room for a second database.
       - alert: EtcdDiskAlmostFull
         expr: >-

@@ -114,6 +114,22 @@ tests:
               summary: the database of a uses 90% of its quota
               action: Save a snapshot and compact the history, or raise --quota-backend-bytes; see space.md.
 
+  - name: the memory for stored data
+    interval: 1m
+    input_series:
+      - {series: 'etcd_swift_stored_memory_bytes{job="etcd", instance="a", kind="keys"}', values: "50x20"}
+      - {series: 'etcd_swift_stored_memory_bytes{job="etcd", instance="a", kind="leases"}', values: "0x10 40x10"}
+      - {series: 'etcd_swift_stored_memory_limit_bytes{job="etcd", instance="a"}', values: "100x20"}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: EtcdMemoryAlmostFull}
+      - eval_time: 15m
+        alertname: EtcdMemoryAlmostFull
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a}
+            exp_annotations:
+              summary: the stored data of a uses 90% of its memory
+              action: Give the member more memory, or delete data and compact; see space.md#the-memory-is-full.
+
   - name: free space
     interval: 1m
     input_series:

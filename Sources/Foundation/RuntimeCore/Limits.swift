@@ -2,6 +2,7 @@
 //  the code that uses them. Sizes are in bytes, and times in milliseconds.
 
 /// The main limits and intervals of a member. Sizes are in bytes, and times in milliseconds.
+/// `MemoryShares` lowers some of the sizes in a process with little memory.
 package enum Limits {
     /// The most proposals that may wait in the mailbox of the consensus role. Beyond this, clients
     /// receive "too many requests", so that memory stays bounded.
@@ -50,7 +51,7 @@ package enum Limits {
     /// The size at which a WAL segment is finished (etcd's value).
     package static let walSegmentBytes = 64_000_000
     /// A snapshot is saved after this many bytes of entries, however few the entries are. The
-    /// reason is that startup reads all entries after the last snapshot into memory.
+    /// reason is that startup replays all entries after the last snapshot.
     package static let snapshotLogBytes = 2 * walSegmentBytes
     /// The most bytes of entries that are combined into one WAL write. On a full disk this bounds
     /// the cost of a retry, and entries that still fit are written.
@@ -60,10 +61,14 @@ package enum Limits {
     package static let walRecordBytesMax = 256 << 20
     /// The largest v2 store that a member accepts from another member, after decompression.
     package static let v2StoreBytesMax = 2_147_483_647
+    /// A saved v2 store that has only the membership is far smaller than this.
+    package static let membershipBytesMax = 4 << 20
     /// The largest compressed v2 store that a leader sends. It has to fit into a WAL record.
     package static let v2ContentBytesMax = 128 << 20
     /// The number of v2 events that are kept for watchers that start in the past (etcd's value).
     package static let v2EventHistoryMax = 1_000
+    /// The most bytes of these events.
+    package static let v2HistoryBytesMax = 64 << 20
     /// The number of compaction hashes that are kept for comparison with other members (etcd's
     /// value).
     package static let compactionHashesMax = 10
@@ -120,6 +125,8 @@ package enum Limits {
     /// to commit them to the database. Beyond this the member stops, before the kernel kills it for
     /// its memory use. Its WAL has all of these writes.
     package static let databaseBacklogBytesMax = 512 << 20
+    /// The most memory of the writes that wait for the next commit of the database.
+    package static let writeBufferBytesMax = 64 << 20
     /// Free space in the database file that is not returned to the file system, because the next
     /// commits would need it again.
     package static let databaseFreeBytesMax = 16 << 20

@@ -145,9 +145,9 @@ extension MemoryBudget {
     /// largest ones. Of the ordinary connections the newest go first, so that a flood of them does
     /// not displace established clients.
     func evictIfOverdrawn() {
-        guard remainingBytes > 2 * limit else { return }
+        guard remainingBytes > evictionBytes else { return }
         holders.withLock { holders in
-            guard remainingBytes > 2 * limit else { return }
+            guard remainingBytes > evictionBytes else { return }
             let ranked = holders.open.values.map { holder in
                 let size = holder.memory.bytes / Self.sizeStep
                 let order = size == 0 ? holder.number : -holder.number
@@ -157,7 +157,7 @@ extension MemoryBudget {
                 $0 + ($1.rank.1 == 0 ? $1.holder.memory.bytes : 0)
             }
             // Frees a little more than needed, so that the next allocation does not sort again.
-            var excess = remainingBytes - 2 * limit + limit / 16
+            var excess = remainingBytes - evictionBytes + marginBytes
             for (holder, rank) in ranked.sorted(by: { $0.rank > $1.rank }) where excess > 0 {
                 guard rank.1 > 0 || ordinaryBytes > limit else { continue }
                 excess -= holder.memory.bytes

@@ -35,8 +35,11 @@ package final class MemoryBudget: Sendable {
     /// The most bytes of a connection that counts as light.
     static let lightBytes = 256 << 10
 
-    /// The bytes in use at which large allocations begin to wait.
-    package let limit: Int
+    /// The smallest budget of a process, which still admits a request of etcd's default size.
+    private static let limitMin = 4 << 20
+    private static let noLimit = 1 << 56
+
+    private let currentLimit: Atomic<Int>
     let used = MemoryCounts()
     /// The bytes that the waiting reservations ask for.
     let wanted = MemoryCounts()
@@ -47,20 +50,28 @@ package final class MemoryBudget: Sendable {
     private let wideWindows = Atomic(0)
 
     /// - Parameter limit: in bytes. By default, the budget is never used up.
-    package init(limit: Int = .max) { self.limit = min(limit, Self.noLimit) }
+    package init(limit: Int = .max) { currentLimit = Atomic(min(limit, Self.noLimit)) }
 
-    /// Creates the budget of a process that may use `memoryBytes`. Clients normally hold at most a
-    /// quarter of that, and never more than half.
-    package convenience init(memoryBytes: Int) { self.init(limit: max(memoryBytes / 4, 4 << 20)) }
+    /// Creates the budget of a process that stores nothing yet.
+    package convenience init(_ shares: MemoryShares) {
+        self.init()
+        giveWay(toStored: 0, in: shares)
+    }
 
-    private static let noLimit = 1 << 56
+    /// Adjusts the limit to the memory that stored data takes now, in bytes.
+    package func giveWay(toStored bytes: Int, in shares: MemoryShares) {
+        let next = min(max(shares.clientBudget(beside: bytes), Self.limitMin), Self.noLimit)
+        if next > currentLimit.exchange(next, ordering: .sequentiallyConsistent) { grantWaiting() }
+    }
 
     package var isLimited: Bool { limit < Self.noLimit }
     package var usedBytes: Int { used.total }
     package func usedBytes(of kind: Kind) -> Int { used[kind] }
 
     /// Whether so much is in use that connections are being closed.
-    package var isOverdrawn: Bool { used.total > 2 * limit }
+    package var isOverdrawn: Bool { used.total > evictionBytes }
+    /// Whether so much is in use that it is worth looking for connections that have stalled.
+    package var isFilling: Bool { used.total > halfBytes }
 
     /// Counts `bytes`, or releases them if they are negative. It never waits or fails.
     package func add(_ bytes: Int, _ kind: Kind) {
@@ -69,24 +80,56 @@ package final class MemoryBudget: Sendable {
         if bytes > 0 { evictIfOverdrawn() } else { grantWaiting() }
     }
 
+    // MARK: Sizes
+
+    /// The bytes in use at which large allocations begin to wait.
+    package var limit: Int { currentLimit.load(ordering: .sequentiallyConsistent) }
+
+    /// The bytes in use at which connections are closed.
+    package var evictionBytes: Int { MemoryShares.budgetsBeforeEviction * limit }
+
+    /// The most that one estimate reserves, because an estimate may be far too high.
+    package var halfBytes: Int { limit / 2 }
+
+    /// What one kind may use for buffers and caches, which only save time.
+    package var buffersBytes: Int { limit / 4 }
+
+    /// What each kind may always use, so that slow lists do not stop writes, for example.
+    private var guaranteedBytes: Int { limit / 8 }
+
+    /// The distance to `evictionBytes` that leaves room for the other connections.
+    var marginBytes: Int { limit / 16 }
+
+    /// The size of the largest single allocation, which is admitted only beside little else.
+    package var allocationMax: Int { limit + halfBytes }
+
+    /// Returns the size of the largest request that fits if it is alone. The connection of a larger
+    /// one would be evicted.
+    ///
+    /// - Parameter copies: how often the request is held before it is executed.
+    package func requestBytesMax(copies: Int) -> Int {
+        (evictionBytes - marginBytes) / (copies + Limits.executionCopies)
+    }
+
+    /// Tells a client why its request exceeds `requestBytesMax`.
+    package static let requestLimitText = "a larger request does not fit into the server's memory"
+
     // MARK: Admission
 
     /// Whether buffers of this kind should be small.
-    package func isScarce(_ kind: Kind) -> Bool { used[kind] >= limit / 4 || used.total >= limit }
+    package func isScarce(_ kind: Kind) -> Bool {
+        used[kind] >= buffersBytes || used.total >= limit
+    }
 
     /// The bytes that one stream may prepare ahead of its client.
     package func bufferBytes(for kind: Kind) -> Int { isScarce(kind) ? 32 << 10 : 256 << 10 }
 
-    /// The size of the largest single allocation, which is admitted only beside little else.
-    package var allocationMax: Int { limit + limit / 2 }
-
     /// Returns whether an allocation exceeds what its kind may always use.
-    package func isHuge(_ bytes: Int) -> Bool { bytes > limit / 8 }
+    package func isHuge(_ bytes: Int) -> Bool { bytes > guaranteedBytes }
 
-    /// Whether there is room for one more allocation, which may end beyond the limit. Each kind may
-    /// always use an eighth of the limit, so that slow lists do not stop writes, for example.
+    /// Whether there is room for one more allocation, which may end beyond the limit.
     package func hasRoom(for kind: Kind, bytes: Int = 0) -> Bool {
-        used.total < min(limit, allocationMax - bytes) || used[kind] < limit / 8
+        used.total < min(limit, allocationMax - bytes) || used[kind] < guaranteedBytes
     }
 
     /// Returns whether `bytes` may be allocated now. Small allocations and light connections pass
@@ -96,8 +139,8 @@ package final class MemoryBudget: Sendable {
     package func admits(_ bytes: Int, _ kind: Kind, heldBytes: Int = 0) -> Bool {
         let isSmall = bytes <= Self.smallBytes
         let isLight = heldBytes + bytes <= Self.lightBytes
-        if isSmall, isLight || used.total < limit + limit / 4 * 3 { return true }
-        if isLight, used.total < limit + limit / 4 { return true }
+        if isSmall, isLight || used.total < evictionBytes - buffersBytes { return true }
+        if isLight, used.total < limit + buffersBytes { return true }
         return wanted[kind] == 0 && hasRoom(for: kind, bytes: bytes)
     }
 
@@ -123,18 +166,18 @@ package final class MemoryBudget: Sendable {
         private let budget: MemoryBudget
         package let bytes: Int
 
-        /// Fails if the wide windows would exceed an eighth of the limit. They take no memory, but
-        /// their senders may fill them at any time.
+        /// Fails if the wide windows would exceed what a kind may always use. They take no memory,
+        /// but their senders may fill them at any time.
         ///
         /// - Parameter sizes: the useful sizes. Only the first half of the room is for more than
         ///   the smallest of them, and a window takes at most half of what is left there.
         package init?(_ sizes: ClosedRange<Int>, in budget: MemoryBudget) {
             self.budget = budget
-            let left =
-                budget.limit / 16 - budget.wideWindows.load(ordering: .sequentiallyConsistent)
+            let room = budget.guaranteedBytes
+            let left = room / 2 - budget.wideWindows.load(ordering: .sequentiallyConsistent)
             bytes = min(max(left / 2, sizes.lowerBound), sizes.upperBound)
             let total = budget.wideWindows.add(bytes, ordering: .sequentiallyConsistent).newValue
-            if total > budget.limit / 8 { return nil }
+            if total > room { return nil }
         }
 
         deinit { budget.wideWindows.subtract(bytes, ordering: .sequentiallyConsistent) }

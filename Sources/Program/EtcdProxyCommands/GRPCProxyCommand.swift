@@ -67,7 +67,7 @@ package enum GRPCProxyCommand {
                 socket: try BoundSocket(.tcp(host: url.host, port: Int(url.port))),
                 schemes: [url.scheme])
         }
-        let budget = MemoryBudget(memoryBytes: AvailableMemory.bytes())
+        let budget = MemoryBudget(AvailableMemory.shares())
         var cluster = try await self.cluster(options, logger)
         cluster.connection.budget = budget
         let clusterTLS = try cluster.makeTLS()

@@ -96,7 +96,7 @@ package final class ProxyService: Sendable {
         clients = try await Listeners.open(
             ports.clients, loops: loops,
             settings: ListenerSettings(config, maxConnections: room),
-            memory: .clients(MemoryBudget(memoryBytes: AvailableMemory.bytes())),
+            memory: .clients(MemoryBudget(AvailableMemory.shares())),
             tls: { tls.forClients($0) },
             handler: handler, what: "client", logger: logger)
         metrics = try await Listeners.open(

@@ -6,18 +6,43 @@ package import RuntimeCore
 /// An `Event` whose key values are encoded already.
 package struct EncodedEvent: Sendable {
     package let isDelete: Bool
-    package let kv: StoredBytes
+    /// The encoded KeyValue, without `addedRevision`.
+    let record: StoredBytes
+    /// The `mod_revision` that follows the record, which lacks it if it is that of a deletion.
+    /// Otherwise it is 0.
+    let addedRevision: Int64
     package let previous: StoredBytes?
 
-    package init(isDelete: Bool, kv: StoredBytes, previous: StoredBytes? = nil) {
+    package init(
+        isDelete: Bool, kv: StoredBytes, addedRevision: Int64 = 0, previous: StoredBytes? = nil
+    ) {
         self.isDelete = isDelete
-        self.kv = kv
+        record = kv
+        self.addedRevision = addedRevision
         self.previous = previous
+    }
+
+    /// The encoded KeyValue.
+    package var kv: StoredBytes {
+        if addedRevision == 0 { return record }
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(kvBytes)
+        appendKV(to: &bytes)
+        return .heap(Bytes(bytes))
+    }
+
+    private var kvBytes: Int {
+        record.count + (addedRevision == 0 ? 0 : ProtobufSize.field(3, UInt64(addedRevision)))
+    }
+
+    private func appendKV(to output: inout [UInt8]) {
+        record.append(to: &output)
+        if addedRevision != 0 { output.appendField(3, signed: addedRevision) }
     }
 
     /// The size of the `Event`.
     package var messageBytes: Int {
-        (isDelete ? ProtobufSize.field(1, 1) : 0) + ProtobufSize.field(2, count: kv.count)
+        (isDelete ? ProtobufSize.field(1, 1) : 0) + ProtobufSize.field(2, count: kvBytes)
             + (previous.map { ProtobufSize.field(3, count: $0.count) } ?? 0)
     }
 
@@ -26,22 +51,23 @@ package struct EncodedEvent: Sendable {
 
     /// The memory that the event takes in a list.
     package var memoryBytes: Int {
-        MemoryLayout<Self>.stride + kv.memoryBytes + (previous?.memoryBytes ?? 0)
+        MemoryLayout<Self>.stride + record.memoryBytes + (previous?.memoryBytes ?? 0)
     }
 
-    var isInPlace: Bool { kv.isInPlace || previous?.isInPlace == true }
+    var isInPlace: Bool { record.isInPlace || previous?.isInPlace == true }
 
     /// The same event, without references to the database.
     package var copied: EncodedEvent {
         EncodedEvent(
-            isDelete: isDelete, kv: .heap(kv.bytes), previous: previous.map { .heap($0.bytes) })
+            isDelete: isDelete, kv: .heap(record.bytes), addedRevision: addedRevision,
+            previous: previous.map { .heap($0.bytes) })
     }
 
     func append(to output: inout [UInt8]) {
         output.appendHeader(11, count: messageBytes)
         if isDelete { output.appendField(1, 1) }
-        output.appendHeader(2, count: kv.count)
-        kv.append(to: &output)
+        output.appendHeader(2, count: kvBytes)
+        appendKV(to: &output)
         guard let previous else { return }
         output.appendHeader(3, count: previous.count)
         previous.append(to: &output)
@@ -54,27 +80,26 @@ package struct EncodedEvent: Sendable {
 /// The object is immutable, so all watchers that receive the same events share it. It counts
 /// against the memory budget once, until the last of them has sent it.
 package final class EncodedEvents: Sendable {
-    private let events: [EncodedEvent]
+    private let events: EventList
     private let budget: MemoryBudget?
     /// The encoded size of all events.
-    package let byteCount: Int
-    package let memoryBytes: Int
+    package var byteCount: Int { events.byteCount }
+    package var memoryBytes: Int { events.memoryBytes }
     /// Whether some records are still in the database.
-    package let isInPlace: Bool
+    package var isInPlace: Bool { events.isInPlace }
 
     /// Creates a list, which must not be empty. A short list copies its records out of the
     /// database, so that an event loop can send it without waiting for the disk.
-    package init(_ events: [EncodedEvent], budget: MemoryBudget? = nil) {
-        precondition(!events.isEmpty)
-        let byteCount = events.reduce(0) { $0 + $1.byteCount }
-        let refers = events.contains { $0.isInPlace }
-        let copies = refers && byteCount <= Limits.copiedResponseBytesMax
-        self.byteCount = byteCount
-        self.events = copies ? events.map { $0.copied } : events
+    package init(_ events: EventList, budget: MemoryBudget? = nil) {
+        precondition(events.count > 0)
+        let copies = events.isInPlace && events.byteCount <= Limits.copiedResponseBytesMax
+        self.events = copies ? EventList((0..<events.count).map { events[$0].copied }) : events
         self.budget = budget
-        isInPlace = refers && !copies
-        memoryBytes = self.events.reduce(0) { $0 + $1.memoryBytes }
         budget?.add(memoryBytes, .events)
+    }
+
+    package convenience init(_ events: [EncodedEvent], budget: MemoryBudget? = nil) {
+        self.init(EventList(events), budget: budget)
     }
 
     deinit { budget?.add(-memoryBytes, .events) }

@@ -21,6 +21,9 @@ package struct AlarmRequest: ProtobufMessage {
     package var action = AlarmAction.get
     package var memberID: UInt64 = 0
     package var alarm = AlarmType.none
+    /// Whether the cause of a NOSPACE alarm is the member's memory. Only etcd-swift sets this
+    /// field, in its own Raft entries. etcd ignores it.
+    package var lacksMemory = false
 
     package init() {}
 
@@ -34,6 +37,7 @@ package struct AlarmRequest: ProtobufMessage {
         visitor.field(1, "action", &action)
         visitor.field(2, "memberID", &memberID)
         visitor.field(3, "alarm", &alarm)
+        visitor.field(1_001, "lacks_memory", &lacksMemory)
     }
 }
 

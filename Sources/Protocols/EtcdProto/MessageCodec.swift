@@ -21,6 +21,14 @@ extension Message {
     }
 
     package func encode(into output: inout [UInt8]) {
+        encode(into: &output) { $0.append(contentsOf: $1) }
+    }
+
+    /// - Parameter appendSnapshotData: called at the place of the snapshot's data, if there is any.
+    ///   The caller may leave the data out, and insert it later.
+    package func encode(
+        into output: inout [UInt8], appendSnapshotData: (inout [UInt8], Bytes) -> Void
+    ) {
         output.appendField(1, kind.rawValue)
         output.appendField(2, to.rawValue)
         output.appendField(3, from.rawValue)
@@ -34,7 +42,7 @@ extension Message {
         output.appendField(8, commit.rawValue)
         if let snapshot {
             output.appendHeader(9, count: snapshot.encodedSize)
-            snapshot.encode(into: &output)
+            snapshot.encode(into: &output, appendData: appendSnapshotData)
         }
         output.appendField(10, reject)
         output.appendField(11, rejectHint.rawValue)

@@ -146,7 +146,14 @@ extension Snapshot {
     }
 
     package func encode(into output: inout [UInt8]) {
-        if !data.isEmpty { output.appendField(1, data) }
+        encode(into: &output) { $0.append(contentsOf: $1) }
+    }
+
+    func encode(into output: inout [UInt8], appendData: (inout [UInt8], Bytes) -> Void) {
+        if !data.isEmpty {
+            output.appendHeader(1, count: data.count)
+            appendData(&output, data)
+        }
         output.appendHeader(2, count: metadata.encodedSize)
         metadata.encode(into: &output)
     }

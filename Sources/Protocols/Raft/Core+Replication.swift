@@ -28,7 +28,7 @@ extension Core {
         // Accept a proposal above the limit if no other is uncommitted; otherwise it could never
         // succeed.
         if payload > 0 && uncommittedBytes > 0
-            && uncommittedBytes + payload > settings.maxUncommittedBytes
+            && uncommittedBytes + payload > min(settings.maxUncommittedBytes, uncommittedBytesMax)
         {
             throw .uncommittedBytesExceeded
         }
@@ -80,7 +80,7 @@ extension Core {
         let previous = progress.next - 1
         // An append names the entry before its first one, by which the follower checks that the
         // logs match up to there (paper 5.3).
-        let isInMemory = previous >= log.base.index
+        let isInMemory = previous >= log.omitted?.last ?? log.base.index
         guard isInMemory || !progress.takesEntries,
             let previousTerm = log.term(at: previous) ?? progress.previousTerm
         else {
@@ -116,7 +116,7 @@ extension Core {
         }
         let request = EntriesRequest(
             member: progress.id, after: progress.next - 1, termMax: progress.termMax,
-            through: log.applied, bytesMax: settings.maxMessageBytes)
+            through: log.omitted?.last ?? log.applied, bytesMax: settings.maxMessageBytes)
         tracker.members[member].entriesWanted = request
         entriesWanted.append(request)
     }

@@ -47,6 +47,8 @@ struct Core: ~Copyable {
     var pendingConfIndex: LogIndex = 0
     /// Leader only: payload of this term's entries that are not yet returned as committed.
     var uncommittedBytes = 0
+    /// A limit besides that of the settings, which the driver may change at any time.
+    var uncommittedBytesMax = Int.max
     var reads = ReadIndexQueue()
     /// Whether this member neither votes nor campaigns, because it may have lost a vote or entries
     /// that it had acknowledged. It still accepts entries from a leader.

@@ -73,8 +73,14 @@ struct RaftLog {
     /// The index of a membership change that was returned for applying. Later entries wait until it
     /// is in force.
     private(set) var awaitedConfChange: LogIndex?
+    /// The committed entries that the driver has passed without their data, and has not completed
+    /// yet. They are neither applied nor sent.
+    private(set) var omitted: (first: LogIndex, last: LogIndex)?
 
-    init(commit: LogIndex, snapshot: SnapshotMetadata, entries: [Entry], applied: LogIndex) {
+    init(
+        commit: LogIndex, snapshot: SnapshotMetadata, entries: [Entry], applied: LogIndex,
+        lastOmitted: LogIndex = 0
+    ) {
         base = LogPosition(index: snapshot.index, term: snapshot.term)
         newestSnapshot = base
         storage =
@@ -95,6 +101,8 @@ struct RaftLog {
         handedToDisk = expected
         appliedBytes = bytes(after: base.index, through: self.applied)
         committedBytes = bytes(after: base.index, through: committed)
+        precondition(lastOmitted <= committed, "Only committed entries may lack their data.")
+        if lastOmitted > base.index { omitted = (firstIndex, lastOmitted) }
     }
 
     // MARK: Access
@@ -170,6 +178,17 @@ struct RaftLog {
         storage.append(entry)
     }
 
+    /// Gives the first omitted entries their data. Ignores entries that are no longer needed.
+    mutating func complete(_ entries: [Entry]) {
+        for entry in entries {
+            guard let (first, last) = omitted, entry.index >= first else { continue }
+            precondition(entry.index == first && entry.term == term(at: first))
+            committedBytes += entry.data.count - storage[slot(first)].data.count
+            storage[slot(first)] = entry
+            omitted = first < last ? (first.next, last) : nil
+        }
+    }
+
     /// Merges a leader's entries, whose preceding entry matches. Returns false if that would
     /// replace a committed entry, which no correct leader requests.
     ///
@@ -218,6 +237,7 @@ struct RaftLog {
         base = LogPosition(index: index, term: snapshot.metadata.term)
         newestSnapshot = base
         storage = []
+        omitted = nil
         head = 0
         appliedBytes = 0
         committedBytes = 0
@@ -274,16 +294,17 @@ struct RaftLog {
         return hardState
     }
 
-    var hasEntriesToApply: Bool {
-        awaitedConfChange == nil && handedToApply < min(committed, durable)
+    private var lastApplicable: LogIndex {
+        min(committed, durable, omitted.map { $0.first - 1 } ?? committed)
     }
+
+    var hasEntriesToApply: Bool { awaitedConfChange == nil && handedToApply < lastApplicable }
 
     /// Takes committed, durable entries that were not returned before, up to the next membership
     /// change.
     mutating func takeEntriesToApply(bytesMax: Int) -> [Entry] {
         guard hasEntriesToApply else { return [] }
-        var taken = entries(
-            from: handedToApply.next, through: min(committed, durable), bytesMax: bytesMax)
+        var taken = entries(from: handedToApply.next, through: lastApplicable, bytesMax: bytesMax)
         if let change = taken.firstIndex(where: { $0.kind != .normal }) {
             taken.removeSubrange((change + 1)...)
             awaitedConfChange = taken[change].index

@@ -18,15 +18,19 @@ package struct RawNode: ~Copyable {
     /// `entries` follow `snapshot.index` without a gap (older ones are ignored) and count as
     /// durable. `applied` is the applied index of the state machine, at least `snapshot.index`; the
     /// `confState` of `snapshot` must be the one in force at `applied`.
+    ///
+    /// - Parameter lastOmitted: the entries up to this index, which must be committed, may lack
+    ///   their data until `complete` provides it.
     package init(
         configuration: RaftConfiguration, random: RandomSource, hardState: HardState,
-        snapshot: SnapshotMetadata, entries: [Entry], applied: LogIndex
+        snapshot: SnapshotMetadata, entries: [Entry], applied: LogIndex, lastOmitted: LogIndex = 0
     ) {
         core = Core(
             settings: configuration, random: random, hardState: hardState,
             confState: snapshot.confState,
             log: RaftLog(
-                commit: hardState.commit, snapshot: snapshot, entries: entries, applied: applied))
+                commit: hardState.commit, snapshot: snapshot, entries: entries, applied: applied,
+                lastOmitted: lastOmitted))
         lastSoftState = core.softState
         lastHardState = hardState
     }
@@ -161,6 +165,12 @@ package struct RawNode: ~Copyable {
         core.replaceState(of: member)
     }
 
+    /// Provides the next of the entries that were passed without their data at the start.
+    package mutating func complete(_ entries: [Entry]) { core.log.complete(entries) }
+
+    /// Lowers the size of uncommitted entries that a leader accepts, until the next call.
+    package mutating func limitUncommitted(toBytes bytes: Int) { core.uncommittedBytesMax = bytes }
+
     /// Reports that the `Ready` with this number and all earlier ones are durable. Own votes and
     /// acknowledgements in them count from now on.
     package mutating func persisted(_ number: UInt64) {
@@ -266,6 +276,8 @@ package struct RawNode: ~Copyable {
     package var appliedIndex: LogIndex { core.log.applied }
     /// The size of the entries that are committed but not applied.
     package var unappliedBytes: Int { core.log.unappliedBytes }
+    /// Whether entries wait for `complete`. False once a received snapshot has replaced them.
+    package var hasOmittedEntries: Bool { core.log.omitted != nil }
     /// True if all entries committed by earlier leaders are applied here.
     package var hasAppliedInTerm: Bool { core.log.term(at: core.log.applied) == core.term }
     /// The index of the oldest entry in memory.

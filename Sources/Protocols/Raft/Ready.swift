@@ -31,7 +31,7 @@ package struct ReadState: Sendable, Hashable {
     }
 }
 
-/// A leader's request for applied entries that a follower needs, and that are no longer in memory.
+/// A leader's request for committed entries that a follower needs, and that are not in memory.
 package struct EntriesRequest: Sendable, Hashable {
     package var member: MemberID
     /// The last index at which the follower's log may match the leader's.

@@ -43,8 +43,8 @@ package struct ReplicaConfiguration: Sendable {
     /// Whether leadership also moves in cases in which etcd would keep its leader, such as a slow
     /// disk.
     package var changesLeaderProactively = true
-    /// The memory that this process may use, which bounds the Raft log in memory.
-    package var memoryBytes = Int.max
+    /// Bounds the Raft log in memory.
+    package var memory = MemoryShares.unlimited
     /// Receives the applied entries; `nil` without an archive.
     package var archive: ArchiveBuffer?
 
@@ -93,11 +93,16 @@ package final class Replica: Sendable {
         package let hardState: HardState
         package let snapshot: SnapshotMetadata
         package let entries: [Entry]
+        /// The first of these entries, whose data must be read from the WAL.
+        let omitted: [WALPiece]
 
-        package init(hardState: HardState, snapshot: SnapshotMetadata, entries: [Entry]) {
+        package init(
+            hardState: HardState, snapshot: SnapshotMetadata, entries: [Entry], omitted: [WALPiece]
+        ) {
             self.hardState = hardState
             self.snapshot = snapshot
             self.entries = entries
+            self.omitted = omitted
         }
     }
 
@@ -146,6 +151,7 @@ package final class Replica: Sendable {
         var sensors = ConsensusRole.Sensors()
         sensors.link = { peers?.link(to: $0) }
         sensors.applyNanoseconds = applyNanoseconds
+        sensors.storedBytes = { [v3] in v3.memory.usedBytes }
         sensors.snapshotTransfer = { [databases] in databases.transfer(to: $0) }
         let electionTicks = Int(
             configuration.electionMilliseconds / configuration.heartbeatMilliseconds)
@@ -159,21 +165,21 @@ package final class Replica: Sendable {
             catchUpEntries: configuration.snapshotCatchUpEntries,
             leaderPriority: configuration.leaderPriority,
             changesLeaderProactively: configuration.changesLeaderProactively,
-            memoryBytes: configuration.memoryBytes)
+            memory: configuration.memory)
         var raft = RaftConfiguration(
             id: members.localID, electionTicks: electionTicks, heartbeatTicks: 1)
         raft.preVote = configuration.preVote
-        raft.maxUncommittedBytes = min(raft.maxUncommittedBytes, configuration.memoryBytes / 4)
-        raft.maxInflightBytes = settings.inflightBytesMax
+        raft.maxInflightBytes = configuration.memory.inflightBytes
         raft.maxMessageBytes = min(raft.maxMessageBytes, raft.maxInflightBytes)
         var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
-            snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)
+            snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index,
+            lastOmitted: start.omitted.last?.last ?? 0)
         if configuration.refusesSnapshots { node.refuseSnapshots() }
         node.recall(status.recalledTerm)
         return ConsensusRole(
-            settings: settings, sensors: sensors,
-            node: node, confState: start.snapshot.confState, status: status,
+            settings: settings, sensors: sensors, node: node, omitted: start.omitted,
+            confState: start.snapshot.confState, status: status,
             metrics: metrics, logger: logger, now: now.monotonic)
     }
 

@@ -85,6 +85,8 @@ package enum ConsensusInput: Sendable {
     indirect case confChangeApplied(ConfChangeV2, index: LogIndex)
     /// The result of `.readEntries`.
     indirect case entriesRead(EntryRead, Result<StoredEntries, EntryRead.Refusal>)
+    /// The result of `.readPiece`.
+    indirect case pieceRead(Result<[Entry], WALError>)
     /// From the apply role, in response to `.snapshotWanted`.
     case snapshotReady(Snapshot, peer: MemberID)
     case peerUnreachable(MemberID)
@@ -113,6 +115,10 @@ package enum ConsensusOutput: Sendable {
     indirect case confState(ConfState)
     /// Read entries for a follower from the WAL, on a thread that may wait for the disk.
     indirect case readEntries(EntryRead)
+    /// Read entries from the WAL for their replay after the start, on the same thread.
+    indirect case readPiece(WALPiece)
+    /// Such a read has failed, so the member must stop.
+    indirect case replayFailed(WALError)
     /// A read has met corruption in the WAL segment with this sequence number.
     case corruptedSegment(UInt64)
     case snapshotWanted(MemberID)

@@ -58,6 +58,9 @@ package final class Proposer: Sendable {
             let id = makeID()
             let data = encode(kind, id, sender)
             if data.count > settings.maxRequestBytes { return .failure(.requestTooLarge) }
+            if kind.addsAuthData, replica.v3.isMemoryFull {
+                return .failure(.databaseSpaceExceeded)
+            }
             if let error = disputes.rejection(of: kind, from: sender) { return .failure(error) }
             let backlogMax =
                 if case .leaseRevoke = kind { Limits.unappliedBeforeRevocationMax } else {
@@ -190,5 +193,16 @@ package final class Proposer: Sendable {
     /// When a request that begins now times out.
     private var expiry: Instant {
         replica.clock.monotonic().advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
+    }
+}
+
+extension InternalRaftRequest.Kind {
+    /// Whether the request makes the users and roles take more memory. The NOSPACE alarm does not
+    /// stop such a request when it is applied.
+    fileprivate var addsAuthData: Bool {
+        switch self {
+        case .authUserAdd, .authUserGrantRole, .authRoleAdd, .authRoleGrantPermission: true
+        default: false
+        }
     }
 }

@@ -12,10 +12,14 @@ import Synchronization
 package final class Alarms: Sendable {
     static let bucket = Bucket(name: Bytes("alarm"), number: 3, isSequential: false)
 
+    /// The value of a NOSPACE alarm whose cause is the memory. All other values are empty.
+    private static let memoryMark = Bytes("memory")
+
     /// The active alarms, sorted by kind and then by member.
     private let active = Locked<[AlarmMember]>([])
     /// The alarms that clients or other members have raised since this member's startup.
     private let raisedByClients = Locked<[AlarmMember]>([])
+    private let lackingMemory = Locked<[MemberID]>([])
     private let hadBothKinds = Atomic(false)
 
     package init() {}
@@ -29,6 +33,10 @@ package final class Alarms: Sendable {
     package var isCorrupt: Bool { isActive(.corrupt) }
     package var isAnyActive: Bool { isOutOfSpace || isCorrupt }
 
+    /// The members that have raised NOSPACE because their memory is full. Unlike a full database,
+    /// that also stops the growth of v2 keys and users.
+    package var withoutMemory: [MemberID] { lackingMemory.withLock { $0 } }
+
     /// Whether NOSPACE and CORRUPT have been active together, and one of them still is. etcd before
     /// 3.6 then enforces at most one of them.
     var hasHadBothKinds: Bool { hadBothKinds.load(ordering: .sequentiallyConsistent) }
@@ -41,11 +49,16 @@ package final class Alarms: Sendable {
 
     /// Returns the request that raises the NOSPACE alarm for `member`; `nil` if that alarm is
     /// already active.
-    package func noSpaceRequest(of member: MemberID) -> InternalRaftRequest.Kind? {
+    ///
+    /// - Parameter lacksMemory: whether the cause is the memory, and not the quota.
+    package func noSpaceRequest(of member: MemberID, lacksMemory: Bool = false)
+        -> InternalRaftRequest.Kind?
+    {
         let alarm = AlarmMember(memberID: member.rawValue, alarm: .nospace)
-        if contains(alarm) { return nil }
-        return .alarm(
-            AlarmRequest(action: .activate, memberID: alarm.memberID, alarm: alarm.alarm))
+        if lacksMemory ? withoutMemory.contains(member) : contains(alarm) { return nil }
+        var request = AlarmRequest(action: .activate, memberID: alarm.memberID, alarm: alarm.alarm)
+        request.lacksMemory = lacksMemory
+        return .alarm(request)
     }
 
     /// Returns the requests that disarm the NOSPACE alarms which this member may end automatically:
@@ -62,7 +75,7 @@ package final class Alarms: Sendable {
 
     // MARK: apply role
 
-    func activate(_ alarm: AlarmMember, byClient: Bool, in backend: Backend) {
+    func activate(_ alarm: AlarmMember, byClient: Bool, lacksMemory: Bool, in backend: Backend) {
         if byClient {
             raisedByClients.withLock { if !$0.contains(alarm) { $0.append(alarm) } }
         }
@@ -73,6 +86,11 @@ package final class Alarms: Sendable {
             return true
         }
         if isNew { backend.put(Alarms.bucket, key: Alarms.key(alarm), value: .empty) }
+        if lacksMemory, case let member = MemberID(alarm.memberID), !withoutMemory.contains(member)
+        {
+            lackingMemory.withLock { $0.append(member) }
+            backend.put(Alarms.bucket, key: Alarms.key(alarm), value: Self.memoryMark)
+        }
         noteKinds()
     }
 
@@ -84,6 +102,9 @@ package final class Alarms: Sendable {
             return true
         }
         raisedByClients.withLock { raised in raised.removeAll { $0 == alarm } }
+        if alarm.alarm == .nospace {
+            lackingMemory.withLock { $0.removeAll { $0.rawValue == alarm.memberID } }
+        }
         if wasActive { backend.delete(Alarms.bucket, key: Alarms.key(alarm)) }
         noteKinds()
         return wasActive
@@ -98,10 +119,14 @@ package final class Alarms: Sendable {
     /// Replaces all alarms by those of the database. Skips records that cannot be decoded.
     package func recover(from backend: Backend) {
         var found: [AlarmMember] = []
-        backend.scan(Alarms.bucket, from: .empty, to: nil) { key, _ in
-            if let alarm = try? AlarmMember(decoding: Bytes(Array(key))) { found.append(alarm) }
+        var lacking: [MemberID] = []
+        backend.scan(Alarms.bucket, from: .empty, to: nil) { key, value in
+            guard let alarm = try? AlarmMember(decoding: Bytes(Array(key))) else { return true }
+            found.append(alarm)
+            if Bytes(Array(value)) == Self.memoryMark { lacking.append(MemberID(alarm.memberID)) }
             return true
         }
+        lackingMemory.withLock { [lacking] in $0 = lacking }
         found.sort { Alarms.order($0) < Alarms.order($1) }
         active.withLock { $0 = found }
         noteKinds()

@@ -53,6 +53,17 @@ extension V2State {
         return .success(cluster)
     }
 
+    /// Frees the clients' keys before other ones are read, because there may be no memory for both.
+    /// Until then, this member has no current copy, and the oldest of all.
+    package func releaseKeys() {
+        content.write { content in
+            content.status.outdate()
+            content.status.lastChange = 0
+            content.store.releaseKeys()
+            publishValues(of: content)
+        }
+    }
+
     /// Returns whether the whole v2 store can be rebuilt from the newest snapshot, whose keys are
     /// in memory now, and the entries after it. If so, the copy in the database is not needed, and
     /// it is safer to ignore it: after a restore by etcd, that copy belongs to another Raft log,

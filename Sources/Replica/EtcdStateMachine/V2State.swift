@@ -31,11 +31,12 @@ package final class V2State: Sendable {
     private let unreadable = Atomic<Bool>(false)
     private let lowered = Atomic<Bool>(false)
     private let size = Atomic<Int>(0)
+    private let memory = Atomic<Int>(0)
     private let changed = Atomic<Int>(0)
     private let deleted = Atomic<Bool>(false)
 
-    package init() {
-        content = ReadWriteLocked(Content(store: V2Store()))
+    package init(memory: MemoryShares = .unlimited) {
+        content = ReadWriteLocked(Content(store: V2Store(nil, memory: memory)))
     }
 
     /// What the store contains, and whether it accepts requests.
@@ -82,6 +83,8 @@ package final class V2State: Sendable {
 
     /// The approximate size of the keys when they are saved.
     package var savedBytes: Int { size.load(ordering: .sequentiallyConsistent) }
+    /// About how much memory the keys take.
+    var memoryBytes: Int { memory.load(ordering: .sequentiallyConsistent) }
     /// The size of the changes that `takeChanges` would return.
     var changedBytes: Int { changed.load(ordering: .sequentiallyConsistent) }
     /// Whether `V2Store.releaseDeleted` has work to do.
@@ -160,6 +163,12 @@ package final class V2State: Sendable {
             && content.read { $0.store.isDirectory(request.path) }
     }
 
+    /// Returns whether a request that writes a value may make the keys take more memory.
+    package func grows(by request: V2Request) -> Bool {
+        request.method == .post
+            || content.read { $0.store.grows(by: request.value, at: request.path) }
+    }
+
     /// Whether authentication is enabled for the v2 API. Takes no lock.
     package var isAuthEnabled: Bool { requiresAuth.load(ordering: .sequentiallyConsistent) }
 
@@ -176,6 +185,7 @@ package final class V2State: Sendable {
             content.store.nextExpiration?.unixNanoseconds ?? .max, ordering: .sequentiallyConsistent
         )
         size.store(content.store.savedBytes, ordering: .sequentiallyConsistent)
+        memory.store(content.store.memoryBytes, ordering: .sequentiallyConsistent)
         changed.store(content.store.changedBytes, ordering: .sequentiallyConsistent)
         deleted.store(content.store.hasDeleted, ordering: .sequentiallyConsistent)
         writable.store(content.status.isWritable, ordering: .sequentiallyConsistent)

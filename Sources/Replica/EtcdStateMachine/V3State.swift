@@ -20,6 +20,7 @@ package final class V3ReadState: Sendable {
     package let alarms: Alarms
     package let auth: AuthStore
     package let quota: BackendQuota
+    package let memory: StoredMemory
     package let metrics = V3Metrics()
     package let comparisons = ComparisonPoints()
     package let disputes = DisputedEntries()
@@ -37,7 +38,7 @@ package final class V3ReadState: Sendable {
 
     init(
         reader: StoreReader, backend: BackendViews, lessor: Lessor, alarms: Alarms,
-        auth: AuthStore, quota: BackendQuota
+        auth: AuthStore, quota: BackendQuota, memory: StoredMemory
     ) {
         self.reader = reader
         self.backend = backend
@@ -45,12 +46,16 @@ package final class V3ReadState: Sendable {
         self.alarms = alarms
         self.auth = auth
         self.quota = quota
+        self.memory = memory
     }
 
     /// The bytes that count towards the quota.
     package var usedBytes: Int {
         backend.inUseBytes - v2SurplusBytes.load(ordering: .sequentiallyConsistent)
     }
+
+    /// Whether this member or another one has no memory for further data.
+    package var isMemoryFull: Bool { memory.isFull || !alarms.withoutMemory.isEmpty }
 
     package var downgrade: DowngradeState { downgradeState.withLock { $0 } }
 
@@ -100,8 +105,9 @@ package final class V3State {
         /// The free space that the database file may keep without being shrunk, however small the
         /// file is.
         package var freeBytesMax: Int
-        /// The memory that this process and its part of the page cache may use.
-        package var memoryBytes: Int
+        package let memory: MemoryShares
+        /// The memory for stored data, which is its share of `memory` by default.
+        package var storedBytesMax: Int
         /// The pause between two saves of the key index, and the minimum number of changes that a
         /// save requires.
         package var indexSaveMilliseconds: UInt64 = 10_000
@@ -122,7 +128,7 @@ package final class V3State {
             watchProgressMilliseconds: UInt64 = 600_000,
             commitMilliseconds: UInt64 = 100, commitOperations: Int = 10_000,
             bcryptCost: Int = 10, backlogBytesMax: Int = Limits.databaseBacklogBytesMax,
-            freeBytesMax: Int = Limits.databaseFreeBytesMax, memoryBytes: Int = .max,
+            freeBytesMax: Int = Limits.databaseFreeBytesMax, memory: MemoryShares = .unlimited,
             tokens: TokenKind = .simple(seconds: 300), serverVersion: SemanticVersion = .etcd37
         ) {
             self.quotaBytes = quotaBytes
@@ -137,7 +143,8 @@ package final class V3State {
             self.bcryptCost = bcryptCost
             self.backlogBytesMax = backlogBytesMax
             self.freeBytesMax = freeBytesMax
-            self.memoryBytes = memoryBytes
+            self.memory = memory
+            storedBytesMax = memory.storedBytes
             self.tokens = tokens
             self.serverVersion = serverVersion
         }
@@ -187,11 +194,10 @@ package final class V3State {
         self.settings = settings
         self.backend = backend
         self.confState = confState
-        var storeSettings = MVCCStore.Settings()
+        var storeSettings = MVCCStore.Settings(settings.memory)
         storeSettings.keysOnlyIncludesLeases = settings.serverVersion < .etcd37
         storeSettings.savedChangesMin = settings.indexChangesMin
         storeSettings.savedStepBytes = settings.indexStepBytes
-        storeSettings.budget = MemoryBudget(memoryBytes: settings.memoryBytes)
         store = try MVCCStore.open(
             backend: backend, settings: storeSettings, savedIn: files, random: random)
         lessor = Lessor(
@@ -211,7 +217,9 @@ package final class V3State {
         appliedTerm = DatabaseRecords.appliedTerm(in: backend)
         views = V3ReadState(
             reader: store.reader, backend: backend.views, lessor: lessor, alarms: alarms,
-            auth: auth, quota: BackendQuota(setting: settings.quotaBytes))
+            auth: auth, quota: BackendQuota(setting: settings.quotaBytes),
+            memory: StoredMemory(
+                limit: settings.storedBytesMax, of: settings.memory, clients: storeSettings.budget))
         mark = AppliedMark()
         try auth.recover(from: backend)
         try recoverSideState()
@@ -221,9 +229,7 @@ package final class V3State {
     private func recoverSideState() throws {
         try lessor.recover(from: backend, index: appliedIndex.rawValue)
         // Without leases, there is no need to visit all keys.
-        if lessor.count > 0 {
-            for each in store.leaseAttachments() { lessor.attach(each.key, to: each.lease) }
-        }
+        if lessor.count > 0 { store.forEachLeaseAttachment(lessor.attach) }
         alarms.recover(from: backend)
         let record = LineageRecord(in: backend)
         views.lineageRecord.withLock { $0 = record }
@@ -291,7 +297,16 @@ package final class V3State {
     /// Notifies the watchers of the events of the last write.
     func publishEvents() {
         let events = store.takeEvents()
-        if !events.isEmpty { hub.notify(revision: store.reader.currentRevision, events) }
+        if events.isEmpty { return hub.notifyFromHistory() }
+        hub.notify(revision: store.reader.currentRevision, events)
+    }
+
+    /// Updates `views.memory`, and with it the budget of the clients.
+    package func measureMemory(beside v2State: V2State) {
+        views.memory.publish(
+            StoredMemory.Parts(
+                keys: store.reader.indexBytes, leases: lessor.memoryBytes, users: auth.memoryBytes,
+                v2Keys: v2State.memoryBytes))
     }
 
     /// Makes everything applied so far durable, together with the applied index.
@@ -304,7 +319,7 @@ package final class V3State {
 
     /// Replaces the state by the database at `path`, which belongs to the snapshot with `metadata`.
     package func restore(from path: String, metadata: SnapshotMetadata) throws {
-        store.willReplace()
+        store.willReplace(releasesIndex: views.memory.isHalfFull)
         try backend.replaceFile(with: path)
         // Reads all auth records once to find corrupt pages: incomplete permissions must never take
         // effect.

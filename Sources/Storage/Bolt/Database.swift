@@ -53,6 +53,9 @@ package final class Database {
     private var unfinished: PendingSync?
     /// The state whose meta page the latest commit writes.
     private var storing: Meta?
+    /// The state of the last commit while flushes have followed it. A crash returns to this state,
+    /// so its pages must not be reused.
+    private var beforeFlushes: ReadTransaction?
     private var isClosed = false
     /// Whether the file was opened read-only. Its free pages are then not searched for, because
     /// they are not needed, and the search would fail in a corrupted file.
@@ -233,6 +236,10 @@ package final class Database {
 
     // MARK: Writing
 
+    /// Whether the current state has changes that `WriteTransaction.flush` has written, and that no
+    /// commit has followed yet.
+    package var isFlushed: Bool { beforeFlushes != nil }
+
     /// Begins the only write transaction. It ends with `commit`, `rollback` or its release.
     package func beginWrite() -> WriteTransaction {
         precondition(!isClosed && !isWriting && !isReadOnly && unfinished == nil)
@@ -400,9 +407,16 @@ package final class Database {
 
     /// Makes a committed state visible to readers. Its meta page is durable, or will be when
     /// `unfinished` has run. The pages in `freed` may be reused only by later transactions.
-    func publish(_ meta: Meta, written: [PageRun], freed: [PageRun], unfinished: PendingSync? = nil)
-    {
+    ///
+    /// - Parameter isFlush: whether the state has no meta page at all.
+    func publish(
+        _ meta: Meta, written: [PageRun], freed: [PageRun], unfinished: PendingSync? = nil,
+        isFlush: Bool = false
+    ) {
         self.unfinished = unfinished
+        beforeFlushes = isFlush ? beforeFlushes ?? current : nil
+        // Unwritten pages count against the memory limit, and would all delay one fsync.
+        if isFlush { file.startWriting(from: 0, count: fileBytes) }
         let transaction = ReadTransaction(
             meta: meta, path: path, mapping: mapping, live: readTransactions.live)
         pending.committed(meta.transactionID, written: written, freed: freed)

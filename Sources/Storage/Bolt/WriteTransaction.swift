@@ -139,6 +139,17 @@ package final class WriteTransaction {
         return sync
     }
 
+    /// Makes the changes visible and frees their memory, but does not commit them: it writes their
+    /// pages without a meta page. The next commit makes them durable together with its own changes,
+    /// and a crash before that undoes them. Errors are as for `commit`.
+    package func flush() throws(BoltError) {
+        // The next commit must not overwrite the meta page of the last one, so the parity stays.
+        guard try writePages(idStep: 2, { _ in }) else { return }
+        phase = .ended
+        database.publish(meta, written: pages.map(\.run), freed: freed, isFlush: true)
+        discard()
+    }
+
     /// Drops all changes. Idempotent; no effect after a successful commit.
     package func rollback() {
         guard phase != .ended else { return }
@@ -203,7 +214,7 @@ package final class WriteTransaction {
     }
 
     /// Allocates pages for all changed nodes, which must not change afterwards.
-    private func stage(_ finished: (CommitPart) -> Void) throws(BoltError) {
+    private func stage(idStep: UInt64, _ finished: (CommitPart) -> Void) throws(BoltError) {
         var staging = TreeStaging(workspace) { [self] count in allocate(count) }
         for (_, tree) in trees.sorted(by: { $0.key < $1.key }) where tree.isChanged {
             staging.rebalance(tree)
@@ -221,7 +232,7 @@ package final class WriteTransaction {
             }
         }
         if let failure = workspace.failure { throw failure }
-        guard directory.isChanged || tail != nil else {
+        guard directory.isChanged || tail != nil || database.isFlushed else {
             finished(.placing)
             return rollback()
         }
@@ -231,11 +242,11 @@ package final class WriteTransaction {
         meta.rootPage = root.number
         meta.rootChecksum = root.checksum
         workspace.verifyParsedPages()
-        if meta.transactionID == Format.transactionIDMax {
+        if meta.transactionID + idStep > Format.transactionIDMax {
             workspace.fail(meta.transactionID % 2, "the transaction ID is too large")
         }
         if let failure = workspace.failure { throw failure }
-        meta.transactionID += 1
+        meta.transactionID += idStep
         meta.freeListPage = Format.noFreeList
         freed += staging.freed
         if let list = database.storedList { freed.append(list) }
@@ -299,25 +310,35 @@ package final class WriteTransaction {
     /// Writes the pages, and returns the remaining work of the commit: the fsyncs and the meta
     /// page. Returns `nil` if nothing has changed.
     private func write(_ finished: (CommitPart) -> Void) throws(BoltError) -> PendingSync? {
-        precondition(phase != .ended)
-        if database.isAbandoned { throw .abandoned(path: database.path) }
-        if phase == .open {
-            do throws(BoltError) {
-                try stage(finished)
-            } catch {
-                if case .corrupted = error { database.readTransactions.live.report(error) }
-                rollback()
-                throw error
-            }
-            if phase == .ended { return nil }
-        }
-        try database.makeRoom(for: meta.highWater)
-        try PageWriter(pageSize: meta.pageSize, file: database.file).write(pages)
+        guard try writePages(idStep: 1, finished) else { return nil }
         let slot = meta.transactionID % 2
         database.willStore(meta)
         return PendingSync(
             database.file, meta: meta.pageImage(slot: slot), at: Int(slot) * meta.pageSize,
             truncatingTo: database.excess(after: meta))
+    }
+
+    /// Returns false if nothing has changed.
+    ///
+    /// - Parameter idStep: how much the transaction ID grows.
+    private func writePages(idStep: UInt64, _ finished: (CommitPart) -> Void) throws(BoltError)
+        -> Bool
+    {
+        precondition(phase != .ended)
+        if database.isAbandoned { throw .abandoned(path: database.path) }
+        if phase == .open {
+            do throws(BoltError) {
+                try stage(idStep: idStep, finished)
+            } catch {
+                if case .corrupted = error { database.readTransactions.live.report(error) }
+                rollback()
+                throw error
+            }
+            if phase == .ended { return false }
+        }
+        try database.makeRoom(for: meta.highWater)
+        try PageWriter(pageSize: meta.pageSize, file: database.file).write(pages)
+        return true
     }
 
     private func discard() {

@@ -68,7 +68,10 @@ extension AuthStore {
     package func deleteUser(_ name: String, in backend: Backend) throws(AuthError) {
         try state.write { state throws(AuthError) in
             if state.isEnabled, AuthStore.isRoot(name) { throw .invalidManagement }
-            guard state.users.removeValue(forKey: Bytes(name)) != nil else { throw .userNotFound }
+            guard let user = state.users.removeValue(forKey: Bytes(name)) else {
+                throw .userNotFound
+            }
+            state.memoryBytes -= user.memoryBytes
             backend.delete(AuthStore.users, key: Bytes(name))
             state.tokens.discard(user: Bytes(name))
             state.loginsOfUserValidFrom[Bytes(name)] = nil
@@ -160,7 +163,10 @@ extension AuthStore {
     package func deleteRole(_ name: String, in backend: Backend) throws(AuthError) {
         try state.write { state throws(AuthError) in
             if state.isEnabled, AuthStore.isRoot(name) { throw .invalidManagement }
-            guard state.roles.removeValue(forKey: Bytes(name)) != nil else { throw .roleNotFound }
+            guard let role = state.roles.removeValue(forKey: Bytes(name)) else {
+                throw .roleNotFound
+            }
+            state.memoryBytes -= role.memoryBytes
             backend.delete(AuthStore.roles, key: Bytes(name))
             for holder in state.users.keys.sorted() {
                 guard var user = state.users[holder], user.holds(name) else { continue }
@@ -177,7 +183,10 @@ extension AuthStore {
     package func grantPermission(
         _ request: AuthRoleGrantPermissionRequest, in backend: Backend
     ) throws(AuthError) {
-        guard let permission = request.perm else { throw .permissionNotGiven }
+        guard var permission = request.perm else { throw .permissionNotGiven }
+        // Copied, because slices would retain the whole message in which the entry has arrived.
+        permission.key = Bytes(permission.key.array)
+        permission.rangeEnd = Bytes(permission.rangeEnd.array)
         guard AuthStore.holdsKeys(permission) else { throw .invalidManagement }
         try state.write { state throws(AuthError) in
             guard var role = state.roles[Bytes(request.name)] else { throw .roleNotFound }
@@ -273,7 +282,8 @@ extension AuthStore {
     private static func set(
         _ user: User, _ name: Bytes, _ state: inout State, _ backend: Backend
     ) {
-        state.users[name] = user
+        let old = state.users.updateValue(user, forKey: name)
+        state.memoryBytes += user.memoryBytes - (old?.memoryBytes ?? 0)
         var bytes: [UInt8] = []
         user.encode(into: &bytes)
         backend.put(users, key: name, value: Bytes(bytes))
@@ -282,7 +292,8 @@ extension AuthStore {
     private static func set(
         _ role: AuthRole, _ name: Bytes, _ state: inout State, _ backend: Backend
     ) {
-        state.roles[name] = role
+        let old = state.roles.updateValue(role, forKey: name)
+        state.memoryBytes += role.memoryBytes - (old?.memoryBytes ?? 0)
         var bytes: [UInt8] = []
         role.encode(into: &bytes)
         backend.put(roles, key: name, value: Bytes(bytes))
@@ -302,6 +313,14 @@ extension AuthStore {
 
 extension User {
     func holds(_ role: String) -> Bool { roles.contains { $0.isExactly(role) } }
+
+    /// About how much memory the user takes, with its slots and names in the tables of the store.
+    var memoryBytes: Int { 640 + 32 * roles.count + 4 * encodedSize }
+}
+
+extension AuthRole {
+    /// About how much memory the role takes, with its permissions in merged form.
+    var memoryBytes: Int { 320 + 320 * keyPermission.count + 2 * encodedSize }
 }
 
 extension String {

@@ -53,6 +53,8 @@ package final class AuthStore: Sendable {
         var revision: UInt64 = 0
         var users: [Bytes: User] = [:]
         var roles: [Bytes: AuthRole] = [:]
+        /// The sum of the `memoryBytes` of all users and roles.
+        var memoryBytes = 0
         /// The merged permissions of each user. They are computed on first use, and cleared by
         /// every change of users or roles.
         var permissions: [Bytes: RangePermissions] = [:]
@@ -125,6 +127,9 @@ package final class AuthStore: Sendable {
         }
         found.users = try AuthStore.all(AuthStore.users, "user", in: backend)
         found.roles = try AuthStore.all(AuthStore.roles, "role", in: backend)
+        found.memoryBytes =
+            found.users.values.reduce(0) { $0 + $1.memoryBytes }
+            + found.roles.values.reduce(0) { $0 + $1.memoryBytes }
         if found.revision == 0 {
             found.revision = 1
             AuthStore.write(revision: 1, to: backend)
@@ -182,6 +187,9 @@ package final class AuthStore: Sendable {
 
     package var isEnabled: Bool { publishedEnabled.load(ordering: .sequentiallyConsistent) }
     package var revision: UInt64 { publishedRevision.load(ordering: .sequentiallyConsistent) }
+
+    /// About how much memory the users and roles take.
+    package var memoryBytes: Int { state.read { $0.memoryBytes } }
 
     /// Checks the access to a key range. Returns the error if it is denied, and `nil` if it is
     /// permitted or auth is disabled.

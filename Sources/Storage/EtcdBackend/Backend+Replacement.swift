@@ -73,7 +73,10 @@ extension Backend {
     /// Begins a defragmentation, and returns its job. The job's `run` copies the current state into
     /// a compact file, on any thread. Later commits are recorded, so that they can be applied to
     /// the copy. Throws if another defragmentation is in progress.
-    package func beginDefragment() throws(BackendError) -> DefragmentJob {
+    ///
+    /// - Parameter journalBytesMax: the most memory for these commits. Beyond it, the job fails.
+    package func beginDefragment(journalBytesMax: Int = .max) throws(BackendError) -> DefragmentJob
+    {
         guard job == nil else { throw .defragmentationRunning }
         if let corruption = views.corruption { throw corruption }
         jobsBegun += 1
@@ -83,8 +86,8 @@ extension Backend {
         }
         let job = DefragmentJob(
             view.snapshot, registry: database.readTransactions, to: temporary, in: fileSystem,
-            declared,
-            journalBytesMax: settings.journalBytesMax)
+            declared, transactionBytes: settings.memory.maintenanceBytes,
+            journalBytesMax: journalBytesMax)
         self.job = job
         return job
     }
@@ -104,6 +107,8 @@ extension Backend {
         self.job = nil
         let copy = try outcome.get()
         do throws(BackendError) {
+            // The copy would make the flushed writes durable without the pending ones.
+            if isFlushed { throw .defragmentationAbandoned("a large write is not committed yet") }
             try job.catchUp(copy)
             try replace(with: copy, at: job.temporaryPath, pending: view.buffer)
         } catch {

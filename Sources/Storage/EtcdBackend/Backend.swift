@@ -13,6 +13,9 @@ package import RuntimeCore
 package final class Backend {
     /// The maximum length of a key in the file format. Callers must reject longer keys of clients.
     package static let keyBytesMax = 32_768
+    /// The memory of a pending write besides its key and value: its place in the buffer, and the
+    /// headers of two arrays.
+    private static let writeOverheadBytes = 200
 
     package let path: String
     package let views: BackendViews
@@ -37,7 +40,7 @@ package final class Backend {
 
     package let fileSystem: any FileSystem & Sendable
     let declared: [Bucket]
-    let settings: Settings
+    package let settings: Settings
     private(set) var database: Database
     /// The current state: the latest snapshot and the buffered writes.
     private(set) var view: ReadView
@@ -57,6 +60,8 @@ package final class Backend {
     private var deadline: Instant?
     /// The earliest time to retry a failed commit; `nil` if the last commit has not failed.
     private var retryAt: Instant?
+    /// Why a flush has failed, unless the disk was full. All later commits fail with this error.
+    private var flushError: BackendError?
     /// The commit whose fsyncs are in progress.
     private var syncing: CommitSync?
 
@@ -111,7 +116,8 @@ package final class Backend {
         self.settings = settings
         self.database = database
         view = ReadView(database.readTransactions.pin(), WriteBuffer(declared), declared)
-        views = BackendViews(view, of: database, memoryBytes: settings.memoryBytes)
+        views = BackendViews(
+            view, of: database, cachedBytesMax: settings.memory.cachedDatabaseBytes)
     }
 
     /// Closes the file, releases its lock, and cancels a defragmentation in progress. Uncommitted
@@ -157,6 +163,38 @@ package final class Backend {
     /// Reads the whole file, and returns a description of each inconsistency in its pages. The
     /// result is empty if the file is consistent. Call it only between commits.
     package func check() -> [String] { database.check() }
+
+    // MARK: Flushes
+
+    /// About how much memory the pending writes take.
+    package var pendingMemoryBytes: Int {
+        pendingBytes + pendingOperations * Self.writeOverheadBytes
+    }
+
+    /// Whether the file has writes that are not committed yet.
+    package var isFlushed: Bool { database.isFlushed }
+
+    /// Moves the pending writes from memory to the file if they take too much memory. Call it
+    /// wherever writes may pile up before a commit is possible, as in the middle of an entry.
+    ///
+    /// The writes stay uncommitted, so a crash undoes them. If the disk is full, they stay in
+    /// memory. The next commit reports any other error.
+    package func flushIfFull() {
+        guard holdsTooMuch, !isOutOfSpace, flushError == nil else { return }
+        do throws(BackendError) {
+            try finishCommit()
+            _ = try writeGeneration { transaction, _ throws(BoltError) in
+                try transaction.flush()
+                return nil
+            }
+            statistics.flushes += 1
+            beginGeneration()
+            requestCommit()
+        } catch {
+            isOutOfSpace = error.isNoSpace
+            if !isOutOfSpace { flushError = error }
+        }
+    }
 
     // MARK: Commits
 
@@ -232,12 +270,17 @@ package final class Backend {
             throw error
         }
         statistics.commits += 1
-        statistics.operations += pendingOperations
-        job?.journal.append(view.buffer, bytes: pendingBytes)
-        clearPending()
-        show(database, with: WriteBuffer(declared))
+        beginGeneration()
         if sync == nil { afterCommit?(lastCommit) }
         return sync
+    }
+
+    /// Replaces the buffer, whose writes are in the file now, by an empty one.
+    private func beginGeneration() {
+        statistics.operations += pendingOperations
+        job?.journal.append(view.buffer, bytes: pendingMemoryBytes)
+        clearPending()
+        show(database, with: WriteBuffer(declared))
     }
 
     /// The time for the next call of `beginCommitIfDue`; `nil` if nothing is pending, or if a
@@ -254,7 +297,7 @@ package final class Backend {
         hasChanges && (isFull || now >= deadline ?? now)
     }
 
-    private var hasChanges: Bool { pendingOperations > 0 || moves != nil }
+    private var hasChanges: Bool { pendingOperations > 0 || moves != nil || isFlushed }
 
     private var isFull: Bool {
         pendingOperations >= settings.batchLimit || pendingBytes >= settings.batchBytes
@@ -264,7 +307,7 @@ package final class Backend {
     /// Makes the next commit due without waiting for the batch interval.
     package func requestCommit() { isCommitRequested = hasChanges }
 
-    private var holdsTooMuch: Bool { pendingBytes >= settings.batchBytesMax }
+    private var holdsTooMuch: Bool { pendingMemoryBytes >= settings.batchBytesMax }
 
     /// Returns the last committed state as a file image.
     package func committedSnapshot() -> BackendSnapshot { BackendSnapshot(view.snapshot) }
@@ -274,6 +317,7 @@ package final class Backend {
     ) throws(BackendError) -> PendingSync? {
         // A reader that met a corrupted page got no data, so the pending writes may be wrong.
         if let corruption = views.corruption { throw corruption }
+        if let flushError { throw flushError }
         if directoryIsUnsynced { try syncDirectory() }
         let buffer = view.buffer
         return try withDatabaseErrors { () throws(BoltError) in

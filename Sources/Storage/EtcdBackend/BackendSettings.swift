@@ -1,7 +1,7 @@
 //  Settings and statistics of the backend.
 
 import Bolt
-import RuntimeCore
+package import RuntimeCore
 
 extension Backend {
     package struct Settings: Sendable {
@@ -12,29 +12,23 @@ extension Backend {
         /// The size of pending keys and values that triggers a commit. It is small because WAL
         /// writes wait while a commit writes its pages, and share the disk with its fsync.
         package var batchBytes = 512 << 10
-        /// The size of pending keys and values at which the writer waits for the commit in
-        /// progress.
+        /// The memory of the pending writes at which the writer waits for the commit in progress.
         package var batchBytesMax: Int
-        /// A defragmentation is cancelled if more than this many bytes are committed while it runs.
-        /// Those writes stay in memory until they have been applied to the copy.
-        package var journalBytesMax: Int
         /// The file is not shrunk while it has at most this much free space, even if that is most
         /// of the file.
         package var freeBytesMax: Int
-        /// The memory that this process and its part of the page cache may use.
-        package var memoryBytes: Int
+        package let memory: MemoryShares
 
+        /// - Parameter batchBytesMax: `nil` for the share of `memory`.
         package init(
-            batchMilliseconds: UInt64 = 100, batchLimit: Int = 10_000,
-            batchBytesMax: Int = 64 << 20, journalBytesMax: Int = 512 << 20,
-            freeBytesMax: Int = Limits.databaseFreeBytesMax, memoryBytes: Int = .max
+            batchMilliseconds: UInt64 = 100, batchLimit: Int = 10_000, batchBytesMax: Int? = nil,
+            freeBytesMax: Int = Limits.databaseFreeBytesMax, memory: MemoryShares = .unlimited
         ) {
             self.batchMilliseconds = batchMilliseconds
             self.batchLimit = batchLimit
-            self.batchBytesMax = batchBytesMax
-            self.journalBytesMax = journalBytesMax
+            self.batchBytesMax = batchBytesMax ?? memory.writeBufferBytes
             self.freeBytesMax = freeBytesMax
-            self.memoryBytes = memoryBytes
+            self.memory = memory
         }
     }
 
@@ -42,7 +36,8 @@ extension Backend {
     package struct Statistics: Sendable, Equatable {
         package var commits = 0
         package var failedCommits = 0
-        /// The number of operations in those commits.
+        package var flushes = 0
+        /// The number of operations in those commits and flushes.
         package var operations = 0
         package var defragmentations = 0
     }

@@ -26,20 +26,20 @@ package final class BackendViews: Sendable {
     private static let preloadBytes = 2 << 20
 
     private let state: ReadWriteLocked<State>
-    private let memoryBytes: Int
+    private let cachedBytesMax: Int
     private let isLarge: Atomic<Bool>
     private let isPreloading = Atomic(false)
 
-    /// - Parameter memoryBytes: the memory for all pages and the rest of the process.
-    init(_ view: ReadView, of database: Database, memoryBytes: Int) {
+    /// - Parameter cachedBytesMax: the size up to which the database stays in the page cache.
+    init(_ view: ReadView, of database: Database, cachedBytesMax: Int) {
         let state = BackendViews.state(view, database)
-        self.memoryBytes = memoryBytes
-        isLarge = Atomic(state.inUseBytes > memoryBytes / 4 * 3)
+        self.cachedBytesMax = cachedBytesMax
+        isLarge = Atomic(state.inUseBytes > cachedBytesMax)
         self.state = ReadWriteLocked(state)
     }
 
-    /// Whether any read may have to wait for the disk: the database takes more than three quarters
-    /// of the memory, or `preload` has not reached its end.
+    /// Whether any read may have to wait for the disk: the database is too large for the page
+    /// cache, or `preload` has not reached its end.
     package var mayBeCold: Bool {
         isLarge.load(ordering: .sequentiallyConsistent)
             || isPreloading.load(ordering: .sequentiallyConsistent)
@@ -97,7 +97,7 @@ package final class BackendViews: Sendable {
     /// Makes `view` the state that readers get from now on. Only the writer calls it.
     func publish(_ view: ReadView, of database: Database) {
         let next = BackendViews.state(view, database)
-        isLarge.store(next.inUseBytes > memoryBytes / 4 * 3, ordering: .sequentiallyConsistent)
+        isLarge.store(next.inUseBytes > cachedBytesMax, ordering: .sequentiallyConsistent)
         // The old view may hold the last reference to its snapshot, so release it outside the lock.
         let old = state.write { state in
             let old = state

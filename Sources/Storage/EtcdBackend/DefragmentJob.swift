@@ -7,8 +7,10 @@ import RuntimeCore
 /// One defragmentation. Created by `beginDefragment`, run once on any thread, and completed by
 /// `finishDefragment` on the owner's thread.
 package final class DefragmentJob: Sendable {
-    /// The number of bytes per transaction, which limits its memory use.
-    private static let transactionBytes = 16 << 20
+    /// The size of a transaction beyond which a larger one saves no time.
+    private static let transactionBytesMax = 16 << 20
+    /// The memory of a record in a transaction, besides its key and value.
+    private static let recordOverheadBytes = 48
     /// After this many transactions, the pages of the old file are released from resident memory.
     /// That is often enough to limit the memory use, and rarely enough not to slow down other
     /// readers by page faults.
@@ -30,12 +32,16 @@ package final class DefragmentJob: Sendable {
     private let registry: ReadTransactions
     private let fileSystem: any FileSystem & Sendable
     private let declared: [Bucket]
+    /// The memory of one transaction.
+    private let transactionBytes: Int
     private let phase: Locked<Phase>
 
     init(
         _ snapshot: ReadTransaction, registry: ReadTransactions, to temporaryPath: String,
-        in fileSystem: any FileSystem & Sendable, _ declared: [Bucket], journalBytesMax: Int
+        in fileSystem: any FileSystem & Sendable, _ declared: [Bucket], transactionBytes: Int,
+        journalBytesMax: Int
     ) {
+        self.transactionBytes = min(max(1, transactionBytes), Self.transactionBytesMax)
         self.registry = registry
         self.temporaryPath = temporaryPath
         self.fileSystem = fileSystem
@@ -99,7 +105,7 @@ package final class DefragmentJob: Sendable {
             try withDatabaseErrors { () throws(BoltError) in
                 let transaction = copy.beginWrite()
                 var bytes = 0
-                while bytes < DefragmentJob.transactionBytes, let entry = rest.popFirst() {
+                while bytes < transactionBytes, let entry = rest.popFirst() {
                     entry.buffer.apply(to: transaction, declared)
                     bytes += entry.bytes
                 }
@@ -166,11 +172,13 @@ package final class DefragmentJob: Sendable {
                 let writer = transaction.writer(of: name)
                 writer.setSequentialFill()
                 var bytes = 0
-                while hasMore, bytes < DefragmentJob.transactionBytes {
+                var overhead = 0
+                while hasMore, bytes + overhead < transactionBytes {
                     // etcd has no nested buckets.
                     if !cursor.isBucket {
                         writer.put(key: cursor.key, value: cursor.value)
                         bytes += cursor.key.count + cursor.value.count
+                        overhead += Self.recordOverheadBytes
                     }
                     hasMore = cursor.next()
                 }

@@ -8,7 +8,7 @@ final class DefragmentJournal: Sendable {
     /// The writes of one commit.
     struct Entry: Sendable {
         let buffer: WriteBuffer
-        /// The size of keys and values.
+        /// The memory of the writes.
         let bytes: Int
     }
 

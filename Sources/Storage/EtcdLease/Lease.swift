@@ -4,7 +4,18 @@ import RuntimeCore
 
 /// A lease: its TTL, its keys, and its deadline. Only the primary knows the deadline; that is the
 /// lessor of the leader.
-struct Lease {
+///
+/// It is a class, so that the empty slots of the lessor's table stay small.
+final class Lease {
+    /// The memory of a lease: this object, its slot in the table, its entries in the queues, and
+    /// the lists that a new leader makes of all leases.
+    static let memoryBytes = 320
+
+    /// Returns the memory of an attached key: its copy, and its slot in a set that is growing.
+    static func memoryBytes(ofKey key: Bytes) -> Int {
+        160 + MemoryShares.allocatedBytes(for: key.count)
+    }
+
     /// The granted TTL in seconds.
     let ttl: Int64
     /// Seconds left at the last checkpoint; 0 if the full TTL applies.
@@ -36,6 +47,12 @@ struct Lease {
     /// Entries with other times are stale.
     var expiryEntry = Instant.never
     var checkpointEntry = Instant.never
+
+    init(ttl: Int64, remainingTTL: Int64, grantIndex: UInt64) {
+        self.ttl = ttl
+        self.remainingTTL = remainingTTL
+        self.grantIndex = grantIndex
+    }
 
     /// When the primary has to propose the revocation.
     var expiryDue: Instant { revocationRetry ?? deadline }

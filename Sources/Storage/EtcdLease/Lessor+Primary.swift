@@ -47,10 +47,8 @@ extension Lessor {
     package func renew(_ id: Int64, term: UInt64, now: Instant) -> KeepAliveOutcome {
         state.withLock { state in
             guard state.isPrimary, state.promotion?.term == term else { return .notPrimary }
-            guard let index = state.leases.index(forKey: id) else { return .notFound }
-            let isRenewed = state.leases.values[index].renew(now: now)
-            let lease = state.leases.values[index]
-            guard isRenewed else { return .expired(at: lease.deadline) }
+            guard let lease = state.leases[id] else { return .notFound }
+            guard lease.renew(now: now) else { return .expired(at: lease.deadline) }
             return lease.isCheckpointed
                 ? .needsCheckpoint(ttl: lease.ttl, LeaseCheckpoint(id: id, remainingTTL: 0))
                 : .renewed(ttl: lease.ttl)
@@ -121,7 +119,7 @@ extension Lessor {
 
 extension Lease {
     /// Restarts the TTL with this deadline, because this member has become the primary.
-    fileprivate mutating func restart(until deadline: Instant, now: Instant) {
+    fileprivate func restart(until deadline: Instant, now: Instant) {
         self.deadline = deadline
         expiryEntry = deadline
         renewedAt = now
@@ -133,7 +131,7 @@ extension Lease {
     }
 
     /// Gives the lease its full TTL again. Returns false if it has already expired.
-    fileprivate mutating func renew(now: Instant) -> Bool {
+    fileprivate func renew(now: Instant) -> Bool {
         // A lease whose revocation has been proposed cannot be renewed.
         guard revocationRetry == nil, deadline > now else { return false }
         // Callers read the clock before they take the lock, so `now` may be older than that of the
@@ -202,8 +200,11 @@ extension Lessor.State {
         checkpoints.insert(id, due: due)
     }
 
-    /// Bounds the number of queue entries of removed leases.
+    /// Frees the slots and the queue entries of removed leases, if these are the majority.
     mutating func purge() {
+        if Lessor.isSparse(count: leases.count, capacity: leases.capacity) {
+            leases = Dictionary(uniqueKeysWithValues: leases.lazy.map { ($0.key, $0.value) })
+        }
         let leases = leases
         expiries.purge(live: leases.count) { leases[$0.lease]?.expiryEntry == $0.due }
         checkpoints.purge(live: leases.count) { leases[$0.lease]?.checkpointEntry == $0.due }

@@ -46,10 +46,8 @@ extension Lessor {
             // still ask it for the times.
             guard state.promotion?.term == term else { return }
             for time in times.leases {
-                guard let index = state.leases.index(forKey: time.lease),
-                    state.leases.values[index].grantIndex <= times.appliedIndex,
-                    state.leases.values[index].shorten(
-                        to: time.milliseconds, grace: Int64(graceMilliseconds), now: now)
+                guard let lease = state.leases[time.lease], lease.grantIndex <= times.appliedIndex,
+                    lease.shorten(to: time.milliseconds, grace: Int64(graceMilliseconds), now: now)
                 else { continue }
                 if state.isPrimary { state.queueExpiry(of: time.lease) }
             }
@@ -60,9 +58,7 @@ extension Lessor {
 extension Lease {
     /// Shortens a restarted TTL to the `milliseconds` that the previous leader reports, but not
     /// below the grace period `full`. Returns whether the deadline has changed.
-    fileprivate mutating func shorten(to milliseconds: Int64, grace full: Int64, now: Instant)
-        -> Bool
-    {
+    fileprivate func shorten(to milliseconds: Int64, grace full: Int64, now: Instant) -> Bool {
         guard exchange(&isRestarted, with: false) else { return false }
         let left = min(max(milliseconds, -full), Lessor.ttlSecondsMax * 1_000)
         let grace = min(max(full - left, 0), full)

@@ -55,6 +55,8 @@ package final class Lessor: Sendable {
 
     struct State {
         var leases: [Int64: Lease] = [:]
+        /// The memory of all attached keys.
+        var keyBytes = 0
         var isPrimary = false
         /// The term and the time at which this member last became the primary. The deadlines of the
         /// leases belong to that term.
@@ -74,6 +76,11 @@ package final class Lessor: Sendable {
     package func contains(_ id: Int64) -> Bool { state.withLock { $0.leases[id] != nil } }
 
     package var count: Int { state.withLock { $0.leases.count } }
+
+    /// About how much memory the leases and their keys take.
+    package var memoryBytes: Int {
+        state.withLock { $0.leases.count * Lease.memoryBytes + $0.keyBytes }
+    }
 
     package var isPrimary: Bool { state.withLock { $0.isPrimary } }
 
@@ -95,15 +102,13 @@ package final class Lessor: Sendable {
     /// Returns the status of a lease, or `nil` if it does not exist. Once the primary has reported
     /// a remaining TTL, a leadership transfer no longer shortens it.
     package func timeToLive(_ id: Int64, withKeys: Bool, now: Instant) -> LeaseView? {
-        let found = state.withLock { state in
-            if state.isPrimary { state.leases[id]?.isRestarted = false }
-            return state.leases[id].map { ($0, state.isPrimary) }
+        let found = state.withLock { state -> (ttl: Int64, granted: Int64, keys: Set<Bytes>)? in
+            guard let lease = state.leases[id] else { return nil }
+            if state.isPrimary { lease.isRestarted = false }
+            let left = Int64(lease.deadline.nanoseconds(since: now) / 1_000_000_000)
+            return (state.isPrimary ? left : lease.ttl, lease.ttl, withKeys ? lease.keys : [])
         }
-        guard let (lease, isPrimary) = found else { return nil }
-        let left = lease.deadline.nanoseconds(since: now) / 1_000_000_000
-        return LeaseView(
-            ttl: isPrimary ? Int64(left) : lease.ttl, grantedTTL: lease.ttl,
-            keys: withKeys ? lease.keys.sorted() : [])
+        return found.map { LeaseView(ttl: $0.ttl, grantedTTL: $0.granted, keys: $0.keys.sorted()) }
     }
 
     /// Returns the IDs of all leases. On the primary they are sorted by deadline, earliest first.
@@ -142,7 +147,8 @@ package final class Lessor: Sendable {
     /// Removes a lease whose keys have already been deleted. Ignores an unknown one.
     package func remove(_ id: Int64, from backend: Backend) {
         let wasThere = state.withLock { state in
-            guard state.leases.removeValue(forKey: id) != nil else { return false }
+            guard let lease = state.leases.removeValue(forKey: id) else { return false }
+            for key in lease.keys { state.keyBytes -= Lease.memoryBytes(ofKey: key) }
             state.purge()
             return true
         }
@@ -151,25 +157,36 @@ package final class Lessor: Sendable {
 
     /// Attaches a key to a lease. This and `detach` ignore an unknown lease.
     package func attach(_ key: Bytes, to id: Int64) {
-        state.withLock { _ = $0.leases[id]?.keys.insert(key) }
+        state.withLock { state in
+            guard state.leases[id]?.keys.insert(key).inserted == true else { return }
+            state.keyBytes += Lease.memoryBytes(ofKey: key)
+        }
     }
 
     package func detach(_ key: Bytes, from id: Int64) {
-        state.withLock { _ = $0.leases[id]?.keys.remove(key) }
+        state.withLock { state in
+            guard let lease = state.leases[id], lease.keys.remove(key) != nil else { return }
+            state.keyBytes -= Lease.memoryBytes(ofKey: key)
+            if Self.isSparse(count: lease.keys.count, capacity: lease.keys.capacity) {
+                lease.keys = Set(lease.keys.lazy.map { $0 })
+            }
+        }
     }
+
+    /// Returns whether a hash table should be built anew, because it never shrinks by itself.
+    static func isSparse(count: Int, capacity: Int) -> Bool { capacity > 4 * count + 8 }
 
     /// Stores the remaining TTL of a lease; 0 means the full TTL.
     package func checkpoint(
         id: Int64, remainingTTL: Int64, backend: Backend, persists: Bool
     ) {
-        let lease = state.withLock { state -> Lease? in
+        let record = state.withLock { state -> LeaseRecord? in
             guard let lease = state.leases[id] else { return nil }
-            state.leases[id]!.remainingTTL = max(0, min(remainingTTL, lease.ttl))
-            state.leases[id]!.hasProposedCheckpoint = false
-            return state.leases[id]
+            lease.remainingTTL = max(0, min(remainingTTL, lease.ttl))
+            lease.hasProposedCheckpoint = false
+            return LeaseRecord(id: id, ttl: lease.ttl, remainingTTL: lease.remainingTTL)
         }
-        guard let lease, persists else { return }
-        store(LeaseRecord(id: id, ttl: lease.ttl, remainingTTL: lease.remainingTTL), in: backend)
+        if let record, persists { store(record, in: backend) }
     }
 
     /// Replaces all leases by those of the database. They do not expire before this member is
@@ -177,7 +194,17 @@ package final class Lessor: Sendable {
     ///
     /// - Parameter index: the applied index of the database.
     package func recover(from backend: Backend, index: UInt64) throws(LeaseError) {
-        var leases: [Int64: Lease] = [:]
+        // The leases are replaced one by one, because there may be no memory for two sets of them.
+        // Readers meanwhile still find each lease that is in both.
+        var ids: [Int64] = state.withLock { state in
+            state = State(leases: state.leases)
+            return Array(state.leases.keys)
+        }
+        ids.removeAll { backend.get(Self.bucket, key: Self.key(of: $0)) != nil }
+        state.withLock { [ids] state in
+            for id in ids { state.leases[id] = nil }
+            state.purge()
+        }
         var problem: LeaseError?
         backend.scan(Self.bucket, from: .empty, to: nil) { key, value in
             guard let record = Self.record(key, value) else {
@@ -185,13 +212,14 @@ package final class Lessor: Sendable {
                     "a lease of \(value.count) bytes under a key of \(key.count) bytes")
                 return false
             }
-            leases[record.id] = Lease(
-                ttl: max(record.ttl, settings.minimumTTLSeconds),
-                remainingTTL: max(0, record.remainingTTL), grantIndex: index)
+            state.withLock { state in
+                state.leases[record.id] = Lease(
+                    ttl: max(record.ttl, settings.minimumTTLSeconds),
+                    remainingTTL: max(0, record.remainingTTL), grantIndex: index)
+            }
             return true
         }
         if let problem { throw problem }
-        state.withLock { $0 = State(leases: leases) }
     }
 
     // MARK: records

@@ -81,7 +81,7 @@ extension V2Store {
         let event = V2Event(
             action: change.action, node: view, previous: old?.view(now: change.time),
             storeIndex: currentIndex, isRefresh: change.isRefresh)
-        history.append(event)
+        history.append(event, bytesMax: historyBytesMax)
         if !event.isRefresh { hub.notify(event, removed: node == nil ? old : nil) }
         if node == nil, let old, !old.items.isEmpty { deleted.append(old) }
         if changes != nil {

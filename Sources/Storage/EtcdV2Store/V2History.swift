@@ -6,9 +6,6 @@ import RuntimeCore
 /// grows up to the capacity, and then wraps around.
 struct V2History: Sendable {
     static let capacity = Limits.v2EventHistoryMax
-    /// The total size beyond which the oldest events are removed. Events keep overwritten values in
-    /// memory, and the quota does not limit those.
-    static let bytesMax = 64 << 20
     /// The size up to which the event of a TTL refresh keeps its values, as in etcd.
     private static let refreshBytesMax = 2 << 10
 
@@ -64,7 +61,8 @@ struct V2History: Sendable {
         }
     }
 
-    mutating func append(_ event: V2Event) {
+    /// - Parameter bytesMax: the total size beyond which the oldest events are removed.
+    mutating func append(_ event: V2Event, bytesMax: Int) {
         var event = event
         // A large refresh is stored without its values. No watcher receives it, and a short request
         // would otherwise add two copies of a long value.
@@ -76,7 +74,7 @@ struct V2History: Sendable {
             event.previous = nil
         }
         let size = event.savedBytes
-        while count == Self.capacity || count > 0 && bytes + size > Self.bytesMax { removeOldest() }
+        while count == Self.capacity || count > 0 && bytes + size > bytesMax { removeOldest() }
         if back < slots.count {
             slots[back] = event
         } else {

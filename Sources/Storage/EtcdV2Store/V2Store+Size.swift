@@ -15,6 +15,18 @@ extension V2Store {
     /// The approximate size of the saved store.
     package var savedBytes: Int { Self.savedBytes(of: root, history) }
 
+    /// About how much memory the nodes take. Each node counts once more than in its saved size,
+    /// because the arrays of the tree may be half empty.
+    package var memoryBytes: Int {
+        MemoryShares.allocatedBytes(for: root.totals.bytes)
+            + Int(root.totals.count) * MemoryLayout<V2Node>.stride
+    }
+
+    /// Returns whether setting the file at `path` to `value` may need more memory.
+    package func grows(by value: Bytes, at path: Bytes) -> Bool {
+        lookUp(V2Path(path)).node.map { $0.value.escapedCount < value.escapedCount } ?? true
+    }
+
     static func savedBytes(of root: V2Node, _ history: V2History) -> Int {
         root.totals.bytes + min(history.bytes, savedHistoryBytesMax(of: root))
     }

@@ -27,6 +27,8 @@ package final class V2Store {
     /// The statistics. They need a lock, because concurrent reads update them, too.
     private let counts = Locked(V2Statistics())
     var history = V2History()
+    /// The most bytes of `history`. Its events keep overwritten values in memory.
+    private(set) var historyBytesMax = Limits.v2HistoryBytesMax
     var hub = V2WatchHub()
     /// The changes that `takeChanges` has not returned yet; `nil` while they are not recorded.
     var changes: [V2Change]?
@@ -44,9 +46,11 @@ package final class V2Store {
         }
     }
 
-    package convenience init(_ image: V2Image) {
+    /// Creates a store with the content of `image`, or an empty one.
+    package convenience init(_ image: V2Image?, memory: MemoryShares = .unlimited) {
         self.init()
-        replace(by: image)
+        historyBytesMax = memory.v2HistoryBytes
+        if let image { replace(by: image) }
     }
 
     /// Replaces the content, ends all watches, and stops recording the changes.
@@ -54,10 +58,21 @@ package final class V2Store {
         deleted.append(exchange(&root, with: image.root))
         currentIndex = image.currentIndex
         statistics = image.statistics
-        history = image.history
+        history = image.history.limited(to: historyBytesMax)
         changes = nil
         changedBytes = 0
         hub.dropAll()
+    }
+
+    /// Frees the clients' keys and the history at once, to make room for the store that is about to
+    /// replace them. It keeps the users and the membership, and notifies no watcher.
+    package func releaseKeys() {
+        let path = Bytes("/1")
+        root.put(V2Node(path: path, value: nil, index: 0), at: path)
+        history = history.limited(to: 0)
+        changes = nil
+        changedBytes = 0
+        deleted = []
     }
 
     package internal(set) var statistics: V2Statistics {

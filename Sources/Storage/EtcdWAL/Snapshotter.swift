@@ -15,6 +15,8 @@ package final class Snapshotter {
     private static let temporaryPrefix = "tmp"
     /// The bytes between two fsyncs of a file that is written in parts.
     private static let syncBytes = 4 << 20
+    /// A larger snapshot is written in parts of this size, so that it is not copied as a whole.
+    package static let partBytes = 1 << 20
 
     private let fileSystem: any FileSystem
     let directory: String
@@ -35,7 +37,15 @@ package final class Snapshotter {
     /// Writes a snapshot file, which is durable on return. Replaces a file with the same term and
     /// index. The caller must record the snapshot in the WAL before the next `purge`.
     package func save(_ snapshot: Snapshot) throws(WALError) {
-        try save(Snapshotter.encode(snapshot), of: snapshot.metadata)
+        let data = snapshot.data
+        guard data.count > Self.partBytes else {
+            return try save(Snapshotter.encode(snapshot), of: snapshot.metadata)
+        }
+        let parts = stride(from: 0, to: data.count, by: Self.partBytes).lazy.map {
+            data.dropFirst($0).prefix(Self.partBytes).array
+        }
+        try Self.save(parts, of: snapshot.metadata, to: directory, in: fileSystem)
+        try noteSaved(snapshot.metadata)
     }
 
     /// Returns the content of a snapshot file.

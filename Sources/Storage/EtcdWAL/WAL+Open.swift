@@ -14,6 +14,9 @@ package struct WALContents: Sendable {
     /// All entries after the snapshot, without gaps, and without those that a received snapshot has
     /// replaced.
     package var entries: [Entry]
+    /// The first of these entries, whose data may be missing until it is read again. They are
+    /// committed. There are none if the reader has asked for all data.
+    package var omitted: [WALPiece] = []
     /// An error that describes invalid bytes after the last record, or a blank last segment that
     /// `WAL.examine` has found; otherwise `nil`. `WAL.open` discards both like a torn write.
     package var invalidEnd: WALError?
@@ -99,12 +102,13 @@ extension WAL {
     /// at the end.
     ///
     /// - Parameter start: a snapshot that the WAL records. Index 0 reads from the beginning.
-    package static func read(fileSystem: any FileSystem, directory: String, at start: WALSnapshot)
-        throws(WALError) -> WALContents
-    {
+    package static func read(
+        fileSystem: any FileSystem, directory: String, at start: WALSnapshot,
+        keeping retained: WALRetainedData = .all
+    ) throws(WALError) -> WALContents {
         let place = WALDirectory(fileSystem: fileSystem, path: directory)
         let names = try neededSegments(in: place, from: start.index)
-        var recovery = WALRecovery(start: start)
+        var recovery = WALRecovery(start: start, keeping: retained)
         return try withReader(of: names[...], in: place) { reader throws(WALError) in
             try recovery.read(&reader, in: place.path)
         }
@@ -136,7 +140,8 @@ extension WAL {
     ///
     /// - Parameter start: a snapshot that the WAL records. Index 0 reads from the beginning.
     package static func examine(
-        fileSystem: any FileSystem, directory: String, at start: WALSnapshot
+        fileSystem: any FileSystem, directory: String, at start: WALSnapshot,
+        keeping retained: WALRetainedData = .all
     ) throws(WALError) -> ExaminedWAL {
         let place = WALDirectory(fileSystem: fileSystem, path: directory)
         let names = try neededSegments(in: place, from: start.index)
@@ -144,7 +149,7 @@ extension WAL {
         do throws(WALError) {
             for name in names { held.append(try place.hold(name)) }
             var reader = try WALReader(held.map { ($0.path, $0.file) })
-            var recovery = WALRecovery(start: start)
+            var recovery = WALRecovery(start: start, keeping: retained)
             var contents = try recovery.read(&reader, in: place.path)
             let last = try withFileErrors { () throws(FileError) in try place.segments().last }
             let blank = last == names.last ? nil : last.map(place.path)

@@ -54,6 +54,7 @@ struct WALReader {
     /// The index of the current segment in the list of files.
     var segment: Int { position }
 
+    var path: String { reader.path }
     var recordOffset: Int { lastOffset }
 
     private var isInLastSegment: Bool { position == files.count - 1 }

@@ -14,13 +14,19 @@ struct WALRecovery: WALRecordReceiver {
     private(set) var entries: [Entry] = []
     /// The index of the last entry, or of a later snapshot.
     private(set) var lastIndex = LogIndex(0)
+    private var pieces: WALPieces
+    /// The file and the position of the record that is being taken.
+    private var place = (path: "", position: LogPosition(segment: 0))
 
-    init(start: WALSnapshot) { self.start = start }
+    init(start: WALSnapshot, keeping retained: WALRetainedData) {
+        self.start = start
+        pieces = WALPieces(keeping: retained)
+    }
 
     mutating func take(_ entry: Entry) -> String? {
         guard entry.index > start.index else {
             // The entry replaces all later ones, so no entry after the snapshot remains.
-            entries.removeAll()
+            removeEntries()
             lastIndex = entry.index
             return nil
         }
@@ -29,10 +35,19 @@ struct WALRecovery: WALRecordReceiver {
         guard place <= known else {
             return "entry \(entry.index) follows entry \(start.index.rawValue + known)"
         }
+        if place < known { pieces.truncate(from: entry.index) }
+        pieces.append(
+            entry, in: self.place.path, at: self.place.position, continues: place == known)
         entries.removeLast(Int(known - place))
         entries.append(entry)
         lastIndex = entry.index
         return nil
+    }
+
+    private mutating func removeEntries() {
+        if entries.isEmpty { return }
+        entries.removeAll()
+        pieces.truncate(from: 1)
     }
 
     mutating func take(_ snapshot: WALSnapshot) -> String? {
@@ -51,13 +66,17 @@ struct WALRecovery: WALRecordReceiver {
     mutating func read(_ reader: inout WALReader, in directory: String) throws(WALError)
         -> WALContents
     {
-        while let record = try reader.next() {
+        while case let checksum = reader.checksum, let record = try reader.next() {
+            place.path = reader.path
+            place.position = LogPosition(
+                segment: UInt64(reader.segment), offset: reader.recordOffset, checksum: checksum)
             if let problem = take(record) { throw reader.corrupt(problem) }
+            pieces.omit(from: &entries, committed: hardState.commit)
         }
         try reader.checkEnd(hardState: hardState, lastIndex: lastIndex)
         let metadata = try finish(in: directory)
         return WALContents(
-            metadata: metadata, hardState: hardState, entries: entries,
+            metadata: metadata, hardState: hardState, entries: entries, omitted: pieces.omitted,
             invalidEnd: reader.invalidEnd)
     }
 
@@ -92,7 +111,7 @@ struct WALRecovery: WALRecordReceiver {
     /// and base its votes on them, although it has discarded them.
     private mutating func dropReplaced() {
         guard let first = entries.first, first.term < start.term else { return }
-        entries.removeAll()
+        removeEntries()
         lastIndex = start.index
     }
 }

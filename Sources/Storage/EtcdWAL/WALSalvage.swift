@@ -12,6 +12,7 @@ package struct WALSalvage: WALRecordReceiver {
     package private(set) var entries: [Entry] = []
     /// The number of entries with a wrong checksum since the last intact one.
     private var corruptedCount: UInt64 = 0
+    private let keepsRequests: Bool
 
     /// The member that wrote the WAL; `nil` if the metadata record is lost.
     package var localID: MemberID? {
@@ -26,8 +27,15 @@ package struct WALSalvage: WALRecordReceiver {
     /// Reads the WAL in `directory`, and skips what cannot be read. Changes nothing. The result is
     /// empty if there is no WAL.
     ///
-    /// - Parameter start: the entries up to this index are omitted.
-    package init(fileSystem: any FileSystem, directory: String, after start: LogIndex) {
+    /// - Parameters:
+    ///   - start: the entries up to this index are omitted.
+    ///   - keepsRequests: if false, normal entries lose their data, and only the first and the last
+    ///     of consecutive ones in a term are kept. The result then takes little memory.
+    package init(
+        fileSystem: any FileSystem, directory: String, after start: LogIndex,
+        keepsRequests: Bool = true
+    ) {
+        self.keepsRequests = keepsRequests
         let place = WALDirectory(fileSystem: fileSystem, path: directory)
         let names = (try? place.segments()) ?? []
         var first = names.lastIndex { $0.firstIndex <= start } ?? 0
@@ -77,6 +85,12 @@ package struct WALSalvage: WALRecordReceiver {
             entries.removeLast()
         }
         corruptedCount = 0
+        var entry = entry
+        if !keepsRequests {
+            entry.data = entry.kind == .normal ? .empty : Bytes(entry.data.array)
+            let alike = entries.suffix(2).count { $0.kind == .normal && $0.term == entry.term }
+            if entry.kind == .normal, alike == 2 { entries.removeLast() }
+        }
         entries.append(entry)
         return nil
     }

@@ -43,6 +43,10 @@ struct MetricsReading: Sendable {
     private(set) var availableBytes: [String: Int] = [:]
     /// The followers that catch up with this member, by their IDs.
     private(set) var followerLags: [UInt64: FollowerLag] = [:]
+    /// The memory of the member's stored data, by kind.
+    private(set) var storedMemory: [String: Int] = [:]
+    /// The members that have raised NOSPACE because their memory is full.
+    private(set) var membersWithoutMemory: Set<UInt64> = []
     /// How often the member has received the call Status, which few clients make.
     private(set) var statusCalls: Double?
 
@@ -75,6 +79,10 @@ struct MetricsReading: Sendable {
             if let peer = id("member_id"), value == 0 { peersWithoutStream.insert(peer) }
         case "etcd_swift_other_history":
             if let member = label("member") { otherLineages.append((member, label("holds") ?? "")) }
+        case "etcd_swift_stored_memory_bytes":
+            if let kind = label("kind") { storedMemory[kind] = max(0, Int(value)) }
+        case "etcd_swift_memory_alarm":
+            if let member = id("server_id") { membersWithoutMemory.insert(member) }
         case "etcd_swift_hash_mismatch":
             if let member = id("member_id"), value > 0 { differingMembers.append(member) }
         case "etcd_swift_unverified_entry":

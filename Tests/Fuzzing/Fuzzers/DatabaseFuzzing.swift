@@ -99,7 +99,7 @@ enum DatabaseFuzzing {
         let store = succeeding { try MVCCStore.open(backend: backend, savedIn: files) }
         guard store.hasSavedIndex else { return false }
         store.reader.readEverything()
-        _ = store.leaseAttachments()
+        store.forEachLeaseAttachment { _, _ in }
         // Long keys split the leaves, and the compaction joins them again.
         for letter in "abcdefghijkl" {
             put(Bytes(String(letter)), in: store)

@@ -295,7 +295,7 @@ final class SimulatedMember {
         configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries
-        configuration.memoryBytes = plan.memoryBytes
+        configuration.memory = memory
         configuration.archive = plan.backups?.archiveBytes.map(ArchiveBuffer.init)
         configuration.preVote = plan.preVote
         configuration.leaderPriority = plan.leadership?.priority(of: number) ?? 0
@@ -323,7 +323,8 @@ final class SimulatedMember {
 
     private func openWAL(_ mode: BootstrapMode) throws(BootstrapError) -> OpenedWAL {
         try Bootstrap.open(
-            Self.directory, in: disk, mode: mode, release: .etcd37, segmentBytes: plan.segmentBytes)
+            Self.directory, in: disk, mode: mode, release: .etcd37, memory: memory,
+            segmentBytes: plan.segmentBytes)
     }
 
     /// Records a request that the WAL role must store before any message depends on it.
@@ -399,6 +400,8 @@ final class SimulatedMember {
         }
     }
 
+    var memory: MemoryShares { MemoryShares(memoryBytes: plan.memoryBytes) }
+
     var v3Settings: V3State.Settings {
         var settings = V3State.Settings(
             compactionBatch: plan.kv.compactionBatch,
@@ -406,7 +409,9 @@ final class SimulatedMember {
             watchProgressMilliseconds: plan.kv.progressMilliseconds,
             commitMilliseconds: plan.kv.commitMilliseconds,
             commitOperations: plan.kv.commitOperations,
-            freeBytesMax: plan.kv.shrinks ? 0 : Limits.databaseFreeBytesMax)
+            freeBytesMax: plan.kv.shrinks ? 0 : Limits.databaseFreeBytesMax, memory: memory)
+        // The models know no NOSPACE alarm that the memory has caused.
+        settings.storedBytesMax = .max
         settings.indexSaveMilliseconds = plan.kv.indexSaveMilliseconds
         settings.indexChangesMin = plan.kv.indexChangesMin
         settings.indexStepBytes = 100

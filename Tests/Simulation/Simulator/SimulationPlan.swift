@@ -158,7 +158,8 @@ package struct SimulationPlan: Sendable {
     package var segmentBytes: Int
     package var snapshotCount: UInt64
     package var catchUpEntries: UInt64?
-    /// The memory of each member, from which it derives the bounds of its Raft log.
+    /// The memory of each member, from which it derives the bounds of its Raft log, of its write
+    /// buffer, and of what a start keeps of the WAL.
     package var memoryBytes = Int.max
     /// The bandwidth of each link for appends and snapshots; `nil` for no limit.
     package var linkBytesPerSecond: Int?

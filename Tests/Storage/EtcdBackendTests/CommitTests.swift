@@ -63,7 +63,7 @@ struct CommitTests {
     @Test("the backend reports when the database does not fit into the memory")
     func memory() throws {
         let backend = try openBackend(
-            directory, settings: Backend.Settings(memoryBytes: 1_000_000))
+            directory, settings: Backend.Settings(memory: MemoryShares(memoryBytes: 1_000_000)))
         #expect(!backend.views.mayBeCold)
         backend.put(TestBuckets.meta, key: [1], value: Bytes([UInt8](repeating: 0, count: 800_000)))
         try backend.commit()
@@ -86,7 +86,7 @@ struct CommitTests {
             let disk = SimulatedDisk()
             let backend = try Backend.open(
                 path: "/db", in: disk, buckets: [TestBuckets.meta],
-                settings: Backend.Settings(memoryBytes: memoryBytes))
+                settings: Backend.Settings(memory: MemoryShares(memoryBytes: memoryBytes)))
             backend.put(
                 TestBuckets.meta, key: [1], value: Bytes(Array(repeating: 0, count: 5 << 20)))
             try backend.commit()

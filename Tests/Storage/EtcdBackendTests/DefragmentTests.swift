@@ -166,8 +166,8 @@ struct DefragmentTests {
 
     @Test("a defragmentation fails after too many writes, and the database stays usable")
     func overfullJournal() throws {
-        let backend = try filled(settings: Backend.Settings(journalBytesMax: 1_000))
-        let job = try backend.beginDefragment()
+        let backend = try filled()
+        let job = try backend.beginDefragment(journalBytesMax: 1_000)
         backend.put(TestBuckets.meta, key: [1], value: Bytes([UInt8](repeating: 1, count: 1_000)))
         try backend.commit()
         #expect(throws: BackendError.self) { try backend.finishDefragment(job) }

@@ -113,7 +113,9 @@ struct IndexRun: ~Copyable {
             let keeps = !last.isTombstone || last.revision.main == main
             let removed = keeps ? end - 1 : end
             expected.formUnion(changes[..<removed].map(\.revision))
-            model[key] = removed == changes.count ? nil : Array(changes[removed...])
+            // A key that is deleted at `main` leaves the index, although its record stays.
+            let isGone = last.isTombstone && end == changes.count
+            model[key] = isGone ? nil : Array(changes[removed...])
         }
         #expect(Set(removed.map(\.revision)) == expected)
         #expect(removed.count == expected.count)

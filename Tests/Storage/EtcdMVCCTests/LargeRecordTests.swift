@@ -20,7 +20,9 @@ struct LargeRecordTests {
     private func open(memoryBytes: Int = .max) throws -> MVCCStore {
         let backend = try Backend.open(
             path: "/db", in: disk, buckets: [StoreBuckets.key, StoreBuckets.meta],
-            settings: Backend.Settings(memoryBytes: memoryBytes))
+            settings: Backend.Settings(
+                batchBytesMax: Limits.writeBufferBytesMax,
+                memory: MemoryShares(memoryBytes: memoryBytes)))
         var settings = MVCCStore.Settings()
         settings.savedChangesMin = 2 * Self.keys
         return try MVCCStore.open(

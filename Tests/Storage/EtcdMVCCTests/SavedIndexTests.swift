@@ -131,7 +131,7 @@ struct SavedIndexTests {
         try run.saveAll()
         let others = try MVCCStore.open(backend: run.backend)
         let leases = FakeLeases()
-        leases.reset(others.leaseAttachments())
+        leases.reset(from: others)
         _ = try others.deleteRange(DeleteRangeRequest(key: Bytes("key1")), leases: leases)
         try others.beginCompaction(at: others.reader.currentRevision)
         while !others.compactStep(limit: 100) {}
@@ -291,7 +291,7 @@ struct SavedIndexRun {
     private mutating func start() throws {
         save = nil
         (backend, store) = try Self.open(disk, random.split(), changesMin: changesMin)
-        leases.reset(store.leaseAttachments())
+        leases.reset(from: store)
         if store.saving?.saved != nil { uses += 1 }
         try check()
     }

@@ -27,8 +27,9 @@ final class FakeLeases: LeaseAttachments {
         attached[key] = nil
     }
 
-    func reset(_ attachments: [LeaseAttachment]) {
-        attached = Dictionary(uniqueKeysWithValues: attachments.map { ($0.key, $0.lease) })
+    func reset(from store: MVCCStore) {
+        attached = [:]
+        store.forEachLeaseAttachment(attach)
     }
 }
 
@@ -40,35 +41,43 @@ final class StoreFixture {
     private(set) var backend: Backend
     private(set) var store: MVCCStore
     private let settings: MVCCStore.Settings
+    private let memory: MemoryShares
 
     /// Creates an empty store, or one with a copy of the file `database`.
-    init(database: String? = nil, settings: MVCCStore.Settings = MVCCStore.Settings()) throws {
+    ///
+    /// - Parameter memory: bounds the write buffer of the database.
+    init(
+        database: String? = nil, settings: MVCCStore.Settings = MVCCStore.Settings(),
+        memory: MemoryShares = .unlimited
+    ) throws {
+        self.memory = memory
         self.settings = settings
         if let database {
             let files = PosixFileSystem()
             try files.write(try files.contents(of: database), to: place.path + "/db")
         }
-        backend = try Self.openBackend(place.path)
+        backend = try Self.openBackend(place.path, memory)
         store = try MVCCStore.open(backend: backend, settings: settings)
-        leases.reset(store.leaseAttachments())
+        leases.reset(from: store)
     }
 
     deinit { backend.close() }
 
     var reader: StoreReader { store.reader }
 
-    private static func openBackend(_ directory: String) throws -> Backend {
+    private static func openBackend(_ directory: String, _ memory: MemoryShares) throws -> Backend {
         try Backend.open(
             path: directory + "/db", in: PosixFileSystem(),
-            buckets: [StoreBuckets.key, StoreBuckets.meta], settings: Backend.Settings())
+            buckets: [StoreBuckets.key, StoreBuckets.meta],
+            settings: Backend.Settings(memory: memory))
     }
 
     /// Discards uncommitted writes and opens the store again.
     func crash() throws {
         backend.close()
-        backend = try Self.openBackend(directory)
+        backend = try Self.openBackend(directory, memory)
         store = try MVCCStore.open(backend: backend, settings: settings)
-        leases.reset(store.leaseAttachments())
+        leases.reset(from: store)
     }
 
     func reopen() throws {

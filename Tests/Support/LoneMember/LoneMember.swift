@@ -44,10 +44,14 @@ package final class LoneMember {
             try disk.createDirectory(path, permissions: 0o700)
         }
         let start = SnapshotMetadata(index: 0, term: 0)
+        var settings = V3State.Settings(
+            bcryptCost: 4, memory: MemoryShares(memoryBytes: memoryBytes),
+            serverVersion: serverVersion)
+        // Tests choose little memory to make a small database cold, and not to have writes refused.
+        settings.storedBytesMax = .max
         let v3State = try Bootstrap.openV3State(
             directory, in: disk, snapshot: start, cluster: cluster,
-            settings: V3State.Settings(
-                bcryptCost: 4, memoryBytes: memoryBytes, serverVersion: serverVersion),
+            settings: settings,
             random: RandomSource(seed: 1))
         let replica = Replica(
             configuration: ReplicaConfiguration(

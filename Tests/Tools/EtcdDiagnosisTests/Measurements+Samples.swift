@@ -104,3 +104,13 @@ extension Measurements {
                     name: certificate, notBefore: now + left - lifetime, notAfter: now + left)))
     }
 }
+
+/// Returns the metrics of a member with this many MB of keys, and 25 MB of v2 keys.
+func storedMemory(keys: Int) -> String {
+    """
+    etcd_swift_stored_memory_bytes{kind="keys"} \(keys * 1_000_000)
+    etcd_swift_stored_memory_bytes{kind="v2_keys"} 25000000
+    etcd_swift_stored_memory_limit_bytes 100000000
+
+    """
+}

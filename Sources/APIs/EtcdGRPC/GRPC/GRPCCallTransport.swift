@@ -18,6 +18,8 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
     private let dispatcher: ReplyDispatcher
     private var traffic: ClientTraffic { endpoint.interceptor.traffic }
     var client: (any CallTransportDelegate)?
+    /// Whether the longest accepted message is shorter than the settings say, for lack of memory.
+    var isLimitedByMemory = false
 
     /// Receives the requests of a streaming call.
     private var requestStream: (any RequestStream)?
@@ -103,7 +105,8 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
             interrupt(
                 GRPCStatus(
                     .resourceExhausted,
-                    "grpc: received message larger than max (\(size) vs. \(limit))"))
+                    "grpc: received message larger than max (\(size) vs. \(limit))"
+                        + (isLimitedByMemory ? ": \(MemoryBudget.requestLimitText)" : "")))
         case .truncated: interrupt(GRPCStatus(.internal, "unexpected EOF"))
         }
     }

@@ -41,10 +41,12 @@ package final class GRPCServer: GRPCServerHandler {
                 throw unknown(fields)
             }
             let encoding = try CallEncoding(fields)
-            stream.messageBytesMax = settings.messageBytesMax
+            let memoryBytesMax = stream.connection?.memory.budget.requestBytesMax(copies: 1) ?? .max
+            stream.messageBytesMax = min(settings.messageBytesMax, memoryBytesMax)
             let call = GRPCCallTransport(
                 stream: stream, endpoint: endpoint, encoding: encoding, metadata: metadata,
                 dispatcher: dispatchers.dispatcher(of: stream.eventLoop))
+            call.isLimitedByMemory = memoryBytesMax < settings.messageBytesMax
             stream.receiver = call
             call.begin()
         } catch {

@@ -14,6 +14,8 @@ package final class GatewayHandler: HTTPHandler {
     /// How many times larger than the protobuf limit a JSON body may be. JSON is longer because of
     /// base64, escapes and field names.
     private static let jsonFactor = 4
+    /// A request is held as text and in parsed form, and the text twice while it arrives.
+    private static let bodyCopies = 3
 
     /// The methods by their path without the prefix, such as `kv/put`.
     private let endpoints: [String: RegisteredMethod]
@@ -65,10 +67,16 @@ package final class GatewayHandler: HTTPHandler {
         guard head.method == "POST", let endpoint = endpoint(of: path(head)) else {
             return .ignore
         }
-        if GatewayOverride(head) != nil { return .collect(maximum: bodyBytesMax) }
-        guard endpoint.method.kind == .bidirectional else { return .collect(maximum: bodyBytesMax) }
+        guard GatewayOverride(head) == nil, endpoint.method.kind == .bidirectional else {
+            return .collect(maximum: bodyBytesMax(for: head))
+        }
         guard let metadata = try? CallMetadata(gateway: head) else { return .ignore }
         return .stream(requests(of: endpoint, metadata, responder))
+    }
+
+    /// Returns the size of the largest request that the settings allow, and that fits into memory.
+    private func bodyBytesMax(for head: HTTPRequestHead) -> Int {
+        min(bodyBytesMax, head.connection.memory.budget.requestBytesMax(copies: Self.bodyCopies))
     }
 
     /// Starts a call before its requests have arrived. Over a WebSocket, even a method with a
@@ -120,7 +128,7 @@ package final class GatewayHandler: HTTPHandler {
         return .webSocket(
             WebSocketPlan(
                 subprotocol: GatewayHandshake.subprotocol(head.headers),
-                messageBytesMax: bodyBytesMax
+                messageBytesMax: bodyBytesMax(for: head)
             ) { self.serve(path: path, of: head, on: GatewaySocket($0, audit: audit)) })
     }
 

@@ -69,8 +69,7 @@ extension ServerCall {
 
     /// Calls `body` when the estimated memory is reserved, together with that of the request.
     func withMemory(expected bytes: Int, _ body: @escaping () -> Void) {
-        // An estimate may be far too high, and must not overdraw the budget.
-        let bytes = min(bytes, memory.budget.limit / 2) + (reservation?.bytes ?? 0)
+        let bytes = min(bytes, memory.budget.halfBytes) + (reservation?.bytes ?? 0)
         withMemory(bytes, .responses, body)
     }
 

@@ -43,7 +43,9 @@ package final class KVService: Sendable {
     @Sendable private func put(_ request: PutRequest, _ call: ServerCall<PutResponse>) {
         if request.ignoreValue, call.reservation == nil {
             let bytes = Limits.executionCopies * (request.key.count + rewrittenBytes(of: request))
-            return call.withMemory(max(1, bytes), .execution) { self.put(request, call) }
+            return call.withMemory(min(max(1, bytes), call.memory.budget.limit), .execution) {
+                self.put(request, call)
+            }
         }
         call.waitForResult(
             on: handler,

@@ -40,7 +40,7 @@ final class RangeCache: Sendable {
 
     init(ageMax: Duration, budget: MemoryBudget? = nil) {
         self.ageMax = TimeAmount(ageMax)
-        bytesMax = min(Self.bytesMax, (budget?.limit ?? .max) / 4)
+        bytesMax = min(Self.bytesMax, budget?.buffersBytes ?? .max)
     }
 
     /// The number of cached responses.

@@ -89,7 +89,14 @@ final class V2KeysHandler: Sendable {
         case .get where operation.wait: watch(exchange, request, key: key)
         case .get, .quorumGet: respondLocally(exchange, operation)
         default:
-            let bytes = Limits.executionCopies * (operation.path.count + operation.value.count)
+            let size = operation.path.count + operation.value.count
+            // The body is held twice.
+            if case let limit = exchange.memory.budget.requestBytesMax(copies: 2), size > limit {
+                let cause = "the limit is \(limit) bytes: \(MemoryBudget.requestLimitText)"
+                return responses.respond(
+                    exchange.client, error: V2Error(.invalidField, cause: cause))
+            }
+            let bytes = Limits.executionCopies * size
             guard bytes > MemoryBudget.smallBytes else { return write(exchange, request) }
             exchange.withMemory(bytes, .execution) { self.write(exchange, request, holding: $0) }
         }

@@ -35,7 +35,9 @@ package struct MemberStorage: Sendable {
         OpenedWAL, Cluster
     ) {
         let opened = try progress.during("reading the WAL", of: 0) { () throws(BootstrapError) in
-            try Bootstrap.open(directory, in: fileSystem, mode: mode, release: config.serverVersion)
+            try Bootstrap.open(
+                directory, in: fileSystem, mode: mode, release: config.serverVersion,
+                memory: AvailableMemory.shares())
         }
         guard case .restart = mode else { return (opened, Cluster()) }
         if let tear = opened.tear {
@@ -193,7 +195,7 @@ extension ReplicaConfiguration {
             maxTxnOperations: config.maxTxnOperations, compaction: AutoCompactor.Mode(config),
             snapshotDirectory: DataDirectory(config).snapshots, serverVersion: release)
         servesV2 = config.enableV2
-        memoryBytes = AvailableMemory.bytes()
+        memory = AvailableMemory.shares()
         leaderPriority = config.leaderPriority
         changesLeaderProactively = config.changesLeaderProactively
     }
@@ -223,7 +225,7 @@ extension V3State.Settings {
             watchProgressMilliseconds: config.watchProgressMilliseconds,
             commitMilliseconds: config.commitMilliseconds,
             commitOperations: config.commitOperations, bcryptCost: config.bcryptCost,
-            memoryBytes: AvailableMemory.bytes(),
+            memory: AvailableMemory.shares(),
             tokens: tokens, serverVersion: release)
         scrubMilliseconds = config.scrubMilliseconds
     }

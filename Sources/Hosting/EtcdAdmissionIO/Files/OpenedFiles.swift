@@ -36,7 +36,7 @@ extension MemberStorage {
     package func open(_ mode: BootstrapMode, joined: SemanticVersion?, tokens: TokenKind)
         throws(BootstrapError) -> OpenedFiles
     {
-        let v2State = V2State()
+        let v2State = V2State(memory: AvailableMemory.shares())
         var (opened, cluster) = try open(mode, v2State: v2State)
         let release = release(joined: joined, opened, snapshot: cluster)
         let database = try openDatabase(

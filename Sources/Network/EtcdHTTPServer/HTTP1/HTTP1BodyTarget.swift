@@ -25,7 +25,7 @@ enum HTTP1BodyTarget {
 final class HTTP1BodyCollector {
     let head: HTTPRequestHead
     let exchange: HTTP1Exchange
-    private let maximum: Int
+    let maximum: Int
     private(set) var body = ByteBuffer()
 
     init(head: HTTPRequestHead, exchange: HTTP1Exchange, maximum: Int, announced: Int?) {

@@ -20,13 +20,17 @@ struct HTTP1ErrorResponse: Error, Equatable {
         HTTP1ErrorResponse("400 Bad Request: " + reason)
     }
 
+    static func bodyTooLarge(maximum: Int) -> HTTP1ErrorResponse {
+        let status = "413 Request Entity Too Large"
+        return HTTP1ErrorResponse(status, body: "\(status): the limit is \(maximum) bytes")
+    }
+
     static let malformed = HTTP1ErrorResponse("400 Bad Request")
     static let missingHost = badRequest("missing required Host header")
     static let malformedHost = badRequest("malformed Host header")
     static let headerName = badRequest("invalid header name")
     static let headerValue = badRequest("invalid header value")
     static let tooLarge = HTTP1ErrorResponse("431 Request Header Fields Too Large")
-    static let bodyTooLarge = HTTP1ErrorResponse("413 Request Entity Too Large")
     static let unfinished = HTTP1ErrorResponse(
         "408 Request Timeout", body: "408 Request Timeout: the body did not arrive in time")
     static let transferEncoding = HTTP1ErrorResponse(

@@ -20,7 +20,7 @@ extension HTTP1Session {
             handler.handle(request, body: ByteBuffer(), responder: exchange)
         case .collect(let maximum):
             if let announced = decoder.remaining, announced > maximum {
-                exchange.reject(.bodyTooLarge)
+                exchange.reject(.bodyTooLarge(maximum: maximum))
                 return
             }
             phase = .body(
@@ -73,7 +73,9 @@ extension HTTP1Session {
     ) {
         switch target {
         case .collector(let collector):
-            if !collector.append(part) { collector.exchange.reject(.bodyTooLarge) }
+            if !collector.append(part) {
+                collector.exchange.reject(.bodyTooLarge(maximum: collector.maximum))
+            }
         case .sink(let sink):
             sinkIsBusy = true
             let accepted = sink.receive(part).hop(to: loop.eventLoop)

@@ -63,7 +63,7 @@ extension HTTP2Exchange {
             let count = collected.readableBytes + bytes.count
             guard count <= maximum else {
                 release()
-                return respondTooLarge()
+                return respondTooLarge(maximum: maximum)
             }
             let stated = remainingLength.map { count + min($0, maximum - count) }
             setHeldBytes(
@@ -153,10 +153,10 @@ extension HTTP2Exchange {
         feedSink()
     }
 
-    private func respondTooLarge() {
+    private func respondTooLarge(maximum: Int) {
         exceedsLimit = true
         respond(
             status: 413, headers: ["Content-Type": "text/plain; charset=utf-8"],
-            body: ByteBuffer(string: HTTP1ErrorResponse.bodyTooLarge.body))
+            body: ByteBuffer(string: HTTP1ErrorResponse.bodyTooLarge(maximum: maximum).body))
     }
 }

@@ -192,8 +192,7 @@ final class ListenerLoop {
     private func review() {
         let budget = settings.budget
         // Only a budget that fills up is worth a visit to every connection.
-        let isFilling = budget.usedBytes > budget.limit / 2
-        if isFilling || mayHaveStalls {
+        if budget.isFilling || mayHaveStalls {
             mayHaveStalls = false
             for connection in connections.values where connection.handler.checkProgress() {
                 mayHaveStalls = true

@@ -17,12 +17,12 @@ final class TLSHandshakeQueue {
     /// would delay other clients, and each new connection causes another call.
     private static let evictionsMax = 16
 
-    /// Returns the number of handshakes, of about 50 KiB each, that take a tenth of the memory.
+    /// Returns the most handshakes at a time in a process with this much memory.
     ///
     /// The limit must be generous. When more clients reconnect at once, each handshake is closed
     /// shortly before its end, and its retry closes another one.
     static func countMax(memoryBytes: Int) -> Int {
-        max(guaranteedCount, memoryBytes / (512 << 10))
+        max(guaranteedCount, MemoryShares(memoryBytes: memoryBytes).handshakes)
     }
 
     private let eventLoop: any EventLoop

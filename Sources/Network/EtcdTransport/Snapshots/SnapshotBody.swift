@@ -1,6 +1,7 @@
 //  The body of a snapshot request: the length of the message, the message, and the database.
 
 import EtcdHTTPClient
+import EtcdProto
 import NIOCore
 import NIOPosix
 import Raft
@@ -17,7 +18,8 @@ struct DatabaseImageError: Error, CustomStringConvertible {
 /// The image is read on background threads.
 final class SnapshotBody: HTTPClientBodySource {
     let length: Int
-    private var start: ByteBuffer?
+    /// What remains to be sent of the message, the next piece last. Its v2 keys are not copied.
+    private var pieces: [Bytes] = []
     private let image: any DatabaseImage
     private let imageBytes: Int
     /// The offset of the next read in the image.
@@ -31,22 +33,27 @@ final class SnapshotBody: HTTPClientBodySource {
         _ message: Message?, image: any DatabaseImage, background: NIOThreadPool,
         loop: any EventLoop
     ) {
-        var bytes: [UInt8] = []
         if let message {
-            MessageCodec.encode(message, into: &bytes)
-            start = ByteBuffer(bytes: bytes)
+            var bytes: [UInt8] = []
+            bytes.appendBigEndian(UInt64(message.encodedSize))
+            var start: [Bytes] = []
+            message.encode(into: &bytes) { bytes, data in
+                start = [data, Bytes(exchange(&bytes, with: []))]
+            }
+            pieces = [Bytes(bytes)] + start
         }
         self.image = image
         imageBytes = image.imageBytes
-        length = bytes.count + imageBytes
+        length = pieces.reduce(imageBytes) { $0 + $1.count }
         self.background = background
         self.loop = loop
     }
 
     func nextPart() -> EventLoopFuture<ByteBuffer?> {
-        if let part = start {
-            start = nil
-            return loop.makeSucceededFuture(part)
+        if let piece = pieces.popLast() {
+            let part = piece.prefix(SnapshotLimits.chunkBytes)
+            if part.count < piece.count { pieces.append(piece.dropFirst(part.count)) }
+            return loop.makeSucceededFuture(part.withUnsafeBytes { ByteBuffer(bytes: $0) })
         }
         guard offset < imageBytes else { return loop.makeSucceededFuture(nil) }
         let image = image

@@ -116,7 +116,12 @@ final class SnapshotReceiver: HTTPBodySink {
             return reject("rafthttp: error limit exceeded")
         }
         let length = Int(announced)
-        guard buffer.count - 8 >= length else { return }
+        guard buffer.count - 8 >= length else {
+            // A buffer that doubles would hold the v2 keys twice while it is copied. The sender
+            // must first show that the length is no mere claim.
+            if buffer.count > length / 8 { buffer.reserve(8 + length + SnapshotLimits.chunkBytes) }
+            return
+        }
         let message: Message
         do {
             message = try Message(decoding: buffer.slice(at: 8, count: length))

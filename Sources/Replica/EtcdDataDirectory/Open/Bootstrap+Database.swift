@@ -101,7 +101,7 @@ extension Bootstrap {
             settings: Backend.Settings(
                 batchMilliseconds: settings.commitMilliseconds,
                 batchLimit: settings.commitOperations, freeBytesMax: settings.freeBytesMax,
-                memoryBytes: settings.memoryBytes))
+                memory: settings.memory))
     }
 
     /// Throws if a member without a WAL has a database that has been used.

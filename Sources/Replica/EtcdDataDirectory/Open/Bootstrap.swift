@@ -107,6 +107,8 @@ package struct OpenedWAL {
     package let clusterID: UInt64
     package var hardState: HardState
     package var entries: [Entry]
+    /// The first of these entries, if most of their data has not been kept.
+    package var omitted: [WALPiece] = []
     package let snapshot: Snapshot?
     /// The incomplete write that was removed from the end of the WAL.
     package var tear: (path: String, offset: Int)?
@@ -125,7 +127,8 @@ package struct OpenedWAL {
 extension Replica.ConsensusStart {
     package init(_ opened: borrowing OpenedWAL) {
         self.init(
-            hardState: opened.hardState, snapshot: opened.snapshotMetadata, entries: opened.entries)
+            hardState: opened.hardState, snapshot: opened.snapshotMetadata, entries: opened.entries,
+            omitted: opened.omitted)
     }
 }
 
@@ -214,8 +217,11 @@ package enum Bootstrap {
     /// Truncates an incomplete write at the end of the WAL, and keeps a copy. If the end has
     /// invalid bytes, which may have overwritten records, it first records that the member must not
     /// vote yet.
+    ///
+    /// - Parameter retained: which data of the entries stays in memory.
     package static func open(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
+        keeping retained: WALRetainedData = .all,
         segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> OpenedWAL {
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
@@ -226,7 +232,7 @@ package enum Bootstrap {
             plan = try StartPlan(directory, in: fileSystem, snapshotter) { start in
                 examined?.close()
                 let log = try WAL.examine(
-                    fileSystem: fileSystem, directory: directory.wal, at: start)
+                    fileSystem: fileSystem, directory: directory.wal, at: start, keeping: retained)
                 examined = log
                 return log.contents
             }
@@ -271,8 +277,8 @@ package enum Bootstrap {
             return OpenedWAL(
                 wal: wal, snapshotter: snapshotter, localID: MemberID(metadata.nodeID),
                 clusterID: metadata.clusterID, hardState: plan.contents.hardState,
-                entries: plan.contents.entries, snapshot: plan.snapshot, tear: tear,
-                corruptedSnapshots: corruptedSnapshots,
+                entries: plan.contents.entries, omitted: plan.contents.omitted,
+                snapshot: plan.snapshot, tear: tear, corruptedSnapshots: corruptedSnapshots,
                 isBehindDatabase: plan.isBehindDatabase)
         } catch {
             throw BootstrapError("cannot open the data directory", cause: error)

@@ -1,6 +1,7 @@
 //  The files that a startup opens or creates, as `Admission` has decided.
 
 package import EtcdMembership
+import EtcdWAL
 import Raft
 package import RuntimeCore
 
@@ -20,10 +21,13 @@ extension Bootstrap {
     ///   have.
     package static func open(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, mode: BootstrapMode,
-        release: SemanticVersion, segmentBytes: Int = Limits.walSegmentBytes
+        release: SemanticVersion, memory: MemoryShares = .unlimited,
+        segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> OpenedWAL {
         switch mode {
-        case .restart: try open(directory, in: fileSystem, segmentBytes: segmentBytes)
+        case .restart:
+            try open(
+                directory, in: fileSystem, keeping: .forStart(memory), segmentBytes: segmentBytes)
         case .newCluster(let local, let members):
             try create(
                 directory, in: fileSystem, localID: local.id,

@@ -6,7 +6,7 @@ import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
 import EtcdV2Store
-import EtcdWAL
+package import EtcdWAL
 import Raft
 package import RuntimeCore
 
@@ -32,7 +32,8 @@ package struct StartPlan {
     package init(_ directory: DataDirectory, in fileSystem: any FileSystem & Sendable) throws {
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
         try self.init(directory, in: fileSystem, snapshotter) { start in
-            try WAL.read(fileSystem: fileSystem, directory: directory.wal, at: start)
+            try WAL.read(
+                fileSystem: fileSystem, directory: directory.wal, at: start, keeping: .forStart())
         }
     }
 
@@ -112,16 +113,17 @@ package struct StartPlan {
         }
     }
 
-    /// Returns the entries of the WAL if they are intact and can rebuild the database from nothing;
-    /// otherwise `nil`. The WAL of a restored cluster cannot: its first snapshot, of term 1, stands
-    /// for the backup.
+    /// Returns the entries of the WAL, mostly without data, if they are intact and can rebuild the
+    /// database from nothing; otherwise `nil`. The WAL of a restored cluster cannot: its first
+    /// snapshot, of term 1, stands for the backup.
     static func wholeWAL(of directory: DataDirectory, in fileSystem: any FileSystem) -> (
         entries: [Entry], hasSnapshots: Bool
     )? {
         guard
             let log = try? WAL.read(
-                fileSystem: fileSystem, directory: directory.wal, at: WALSnapshot(index: 0, term: 0)
-            ),
+                fileSystem: fileSystem, directory: directory.wal,
+                at: WALSnapshot(index: 0, term: 0),
+                keeping: .forStart()),
             let snapshots = try? WAL.validSnapshots(
                 fileSystem: fileSystem, directory: directory.wal
             )
@@ -320,6 +322,32 @@ struct StoredDatabase {
                 + "a part of the files is lost, or they do not belong together", part: part,
             evidence: part == .database && hasInvalidMeta ? .unreadable : .mismatch)
     }
+}
+
+extension WALRetainedData {
+    /// Keeps what a start looks at before it applies the entries: cluster versions, the attributes
+    /// of members, and changes of the lineage, which have the form of a read.
+    package static func forStart(_ memory: MemoryShares = .unlimited) -> WALRetainedData {
+        WALRetainedData(bytes: memory.logCacheBytes) { entry in
+            // None of these is large, so the large entries need no decoding.
+            guard entry.data.count <= 64 << 10 else { return false }
+            switch try? EntryPayload.decode(entry.data) {
+            case .v2(let request)?: return request.concernsCluster
+            case .internalRequest(let request)?:
+                switch request.kind {
+                case .v2(let inner): return inner.concernsCluster
+                case .clusterVersionSet, .clusterMemberAttributesSet, .range: return true
+                default: return false
+                }
+            case .empty?, nil: return false
+            }
+        }
+    }
+}
+
+extension V2Request {
+    /// Whether the request changes the cluster's own records, and not the keys of clients.
+    fileprivate var concernsCluster: Bool { path.prefix(3) == Bytes("/0/") }
 }
 
 extension WALContents {

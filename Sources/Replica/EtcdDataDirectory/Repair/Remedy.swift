@@ -189,7 +189,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
     }
 
     /// Returns the membership, from the database or else from a snapshot file. Also returns the
-    /// readable part of the WAL that follows that database or snapshot.
+    /// readable part of the WAL that follows that database or snapshot, without its requests.
     static func salvage(
         _ directory: DataDirectory, _ database: StoredDatabase?, in fileSystem: any FileSystem
     ) -> (Cluster, WALSalvage) {
@@ -204,7 +204,8 @@ package struct Remedy: Sendable, CustomStringConvertible {
             cluster = saved
             index = file.metadata.index
         }
-        let log = WALSalvage(fileSystem: fileSystem, directory: directory.wal, after: index)
+        let log = WALSalvage(
+            fileSystem: fileSystem, directory: directory.wal, after: index, keepsRequests: false)
         return (cluster, log)
     }
 

@@ -256,6 +256,10 @@ extension ApplyRole {
             let cluster = stored.limited(to: snapshot.metadata.confState)
             complete = Snapshot(metadata: snapshot.metadata, data: ClusterRecords.saved(cluster))
         }
+        if v3.views.memory.isHalfFull, replacesV2Keys(snapshot) {
+            v2Records = V2KeysRecords(in: v3.backend, settings: v3.settings.v2Saving)
+            v2State.releaseKeys()
+        }
         var collected = ReplyBatches()
         switch v2State.restore(complete, endWatch: { collected.add($0, .v2WatchEnded) }) {
         case .failure(let error):
@@ -296,6 +300,17 @@ extension ApplyRole {
     }
 
     // MARK: v2 keys
+
+    /// Returns whether a received snapshot certainly has current v2 keys: in its data, which is
+    /// small if it has only the membership, or in its database, which has been installed.
+    private func replacesV2Keys(_ snapshot: Snapshot) -> Bool {
+        if snapshot.data.count > Limits.membershipBytesMax { return true }
+        guard V2KeysRecords.areOnlyCopy(in: v3.backend),
+            let saved = try? SavedV2Keys.status(in: v3.backend)
+        else { return false }
+        return saved.isCurrent && saved.index == snapshot.metadata.index
+            && saved.term == snapshot.metadata.term && saved.index <= v3.appliedIndex
+    }
 
     /// Whether the v2 store, or its copy in the database, already contains entries that have not
     /// been replayed since startup. If so, the parts of the state are at different indexes, and no

@@ -109,9 +109,7 @@ package struct ApplyRole: Role {
     private var shrinking: FileShrinking
     private var indexSaving: IndexSaving
     private var scrubbing: Scrubbing
-    /// The time since which the database has had enough free space; set only while the NOSPACE
-    /// alarm is still active.
-    private var roomSince: Instant?
+    private var spaceAlarm: SpaceAlarm
     let databases: SnapshotDatabases
     private var nextCheck: Instant
     /// Set after a failure or a stop. Nothing may be written or committed any more, because the
@@ -144,7 +142,8 @@ package struct ApplyRole: Role {
         appliedIndex = start.index
         appliedTerm = start.term
         snapshots = SnapshotSchedule(
-            interval: settings.snapshotCount, last: start.index, members: members)
+            interval: settings.snapshotCount, last: start.index, members: members,
+            memory: v3.settings.memory)
         v2Records = V2KeysRecords(in: v3.backend, settings: v3.settings.v2Saving)
         v2Content = V2KeysContent(ids: ids, settings: settings, logger: logger)
         self.v3 = v3
@@ -154,6 +153,7 @@ package struct ApplyRole: Role {
         v3Proposals = V3Proposals(
             for: v3, status: status, ids: ids, settings: settings, clock: clock)
         watchStreams = WatchStreams(of: v3)
+        spaceAlarm = SpaceAlarm(of: v3.views, members: members, settings: settings, logger: logger)
         compaction = CompactionSchedule(
             of: v3, mode: settings.compaction, clock: clock, logger: logger)
         commits = DatabaseCommits(of: v3, status: status, clock: clock, logger: logger)
@@ -167,6 +167,7 @@ package struct ApplyRole: Role {
         nextCheck = now.monotonic
         v3.set(start.confState)
         restoreV2Keys()
+        v3.measureMemory(beside: v2State)
         status.publish(applied: start.index)
     }
 
@@ -218,7 +219,9 @@ package struct ApplyRole: Role {
         if scrubbing.heal(applied: appliedIndex, now.monotonic, &snapshots, &outputs) {
             v3Proposals.propose(LineageChange().request, now.monotonic, &outputs)
         }
-        disarmNoSpace(now.monotonic, &outputs)
+        for request in spaceAlarm.disarmIfDue(now.monotonic) {
+            v3Proposals.propose(request, now.monotonic, &outputs)
+        }
         do throws(BackendError) {
             try migration.run(now.monotonic, &commits)
         } catch {
@@ -244,6 +247,10 @@ package struct ApplyRole: Role {
             if hasFailed { return }
         }
         compaction.run(now, &outputs)
+        v3.measureMemory(beside: v2State)
+        if let alarm = spaceAlarm.raiseIfMemoryIsFull(now) {
+            v3Proposals.propose(alarm, now, &outputs)
+        }
         watchStreams.run(now: now, &replies)
         status.publish(watchBacklog: watchStreams.backlog)
         do throws(BackendError) {
@@ -304,7 +311,7 @@ package struct ApplyRole: Role {
                 defragmentation.request(address, &replies, &outputs)
             }
         case .databaseCopied(let job):
-            defragmentation.finish(job, &replies)
+            defragmentation.finish(job, mayCommit: !hasFailed && !v3.holdsCommits, &replies)
         case .pagesFound(let moves):
             if !hasFailed { shrinking.take(moves) }
         case .indexSaved(let outcome):
@@ -413,6 +420,7 @@ package struct ApplyRole: Role {
             v3.noteApplied(entry.index, entry.term)
             snapshots.applied(bytes: entry.data.count)
             recorder?.didApply(entry)
+            v3.backend.flushIfFull()
         }
         recorder?.flush()
         v2State.publishChanges { collected.add($0.port, $1) }
@@ -421,42 +429,14 @@ package struct ApplyRole: Role {
             // Run the next check at once, because a new leader cannot renew leases before it.
             nextCheck = now.monotonic
         }
-        if outgrewQuota { raiseNoSpace(now.monotonic, &outputs) }
+        if outgrewQuota, let alarm = spaceAlarm.raiseForQuota() {
+            v3Proposals.propose(alarm, now.monotonic, &outputs)
+        }
         if let failure { fail(failure, &outputs) }
         // Watch events are queued by now, and no client has received a reply yet (Ordering.md,
         // *events before the index*, *index before replies*).
         status.publish(applied: appliedIndex)
         collected.flush(into: &outputs, after: appliedIndex)
-    }
-
-    /// Proposes the NOSPACE alarm, because this member's database has outgrown its quota.
-    private func raiseNoSpace(_ now: Instant, _ outputs: inout [ApplyOutput]) {
-        guard let request = v3.alarms.noSpaceRequest(of: members.localID) else { return }
-        logger.warning(
-            "database space exceeded; raising the alarm",
-            metadata: ["quota-size-bytes": "\(v3.views.quota.bytes ?? 0)"])
-        v3Proposals.propose(request, now, &outputs)
-    }
-
-    /// Proposes to disarm the NOSPACE alarm when the database has had enough free space for one
-    /// request timeout. Because of this delay, scripts that compact, defragment and disarm still
-    /// find the alarm active, as with etcd.
-    private mutating func disarmNoSpace(_ now: Instant, _ outputs: inout [ApplyOutput]) {
-        let inUse = v3.views.usedBytes
-        let requests = v3.alarms.spaceRequests(among: members)
-        guard !requests.isEmpty, v3.views.quota.hasRoom(inUse: inUse) else {
-            roomSince = nil
-            return
-        }
-        let since = roomSince ?? now
-        roomSince = since
-        if now < since.advanced(byMilliseconds: settings.requestMilliseconds) { return }
-        // If the proposal is lost, it is retried after the same delay.
-        roomSince = now
-        logger.info(
-            "database has room again; disarming the alarm",
-            metadata: ["current-db-size-in-use-bytes": "\(inUse)"])
-        for request in requests { v3Proposals.propose(request, now, &outputs) }
     }
 
     mutating func releaseReads() {

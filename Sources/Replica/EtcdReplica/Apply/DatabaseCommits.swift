@@ -2,6 +2,7 @@
 //  because each attempt processes all pending writes.
 
 import EtcdBackend
+import EtcdMVCC
 import EtcdStateMachine
 import Logging
 import RuntimeCore
@@ -97,7 +98,11 @@ struct DatabaseCommits {
                 logger.warning("disk space is available again; resuming database writes")
             }
         }
-        guard isFull, backend.pendingBytes > v3State.settings.backlogBytesMax else { return nil }
+        // Writes are refused meanwhile, so the waiting ones may take the memory of the clients.
+        guard isFull,
+            backend.pendingBytes > v3State.settings.backlogBytesMax
+                || backend.pendingMemoryBytes > v3State.store.reader.budget.evictionBytes
+        else { return nil }
         return "the disk of the database is full, and \(backend.pendingBytes) bytes wait for it"
     }
 }

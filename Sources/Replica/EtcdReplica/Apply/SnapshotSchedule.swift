@@ -9,8 +9,13 @@ import RuntimeCore
 /// Tracks the entries and bytes applied since the last snapshot, and tells when the next one is
 /// due.
 struct SnapshotSchedule {
+    /// Little memory never shortens the interval below etcd's longest default.
+    private static let entriesMin = 100_000
+
     /// The number of entries that are applied between two snapshots.
     private let interval: UInt64
+    /// The most entries between two snapshots, because a start keeps index and term of each.
+    private let entriesMax: Int
     /// The last entry of the newest snapshot.
     private(set) var last: LogIndex
     /// Whether the newest snapshot contains v2 keys, which etcd from 3.6 on rejects.
@@ -26,8 +31,12 @@ struct SnapshotSchedule {
     /// No snapshot is saved before this time, because the last file did not fit on the disk.
     var pausesUntil = Instant(nanoseconds: 0)
 
-    init(interval: UInt64, last: LogIndex, members: MemberDirectory) {
+    init(
+        interval: UInt64, last: LogIndex, members: MemberDirectory,
+        memory: MemoryShares = .unlimited
+    ) {
         self.interval = interval
+        entriesMax = max(Self.entriesMin, memory.unappliedBytes / MemoryLayout<Entry>.stride)
         self.last = last
         containsV2Keys = last > 0 && !members.clusterRelease.hasV2KeysEntries
     }
@@ -62,7 +71,7 @@ struct SnapshotSchedule {
     func isDue(at index: LogIndex, v2Bytes: Int) -> Bool {
         // Writing a large v2 store takes as long as applying many entries.
         let entries = v2Bytes > 1 << 20 ? max(interval, UInt64(v2Bytes / 256)) : interval
-        return isForced || index - last > Int(clamping: entries)
+        return isForced || index - last > min(Int(clamping: entries), entriesMax)
             || logBytes > max(Limits.snapshotLogBytes, v2Bytes)
     }
 }

@@ -116,10 +116,10 @@ struct LaggingFollowers {
             // What is written during one snapshot must not be the reason for the next. Over a link
             // that is faster than the writes, that is less than a snapshot, plus the WAL's framing.
             let restoreBytes = followers[place].restoreBytes
-            limit = (snapshots: 3, plusBytes: settings.inflightBytesMax + 2 * restoreBytes)
+            limit = (snapshots: 3, plusBytes: settings.memory.inflightBytes + 2 * restoreBytes)
         } else if lacksTooMany == nil {
             // A follower that is merely late would lose its v2 watches and tokens by a snapshot.
-            limit = (1, hasReturned ? settings.logCacheBytes : settings.inflightBytesMax)
+            limit = (1, hasReturned ? settings.memory.logCacheBytes : settings.memory.inflightBytes)
         }
         let read = EntryRead(
             request: request, reader: readers[progress.id] ?? WALEntryReader(), limit: limit)

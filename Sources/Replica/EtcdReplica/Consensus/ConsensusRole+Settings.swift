@@ -2,7 +2,7 @@
 
 package import EtcdMembership
 package import Raft
-import RuntimeCore
+package import RuntimeCore
 
 extension ConsensusRole {
     /// Functions through which the consensus role observes the rest of its member. They are called
@@ -12,6 +12,8 @@ extension ConsensusRole {
         package var link: @Sendable (MemberID) -> PeerLink? = { _ in nil }
         /// The processor time that the apply role has used, in nanoseconds.
         package var applyNanoseconds: @Sendable () -> UInt64 = { 0 }
+        /// The memory that the stored data takes, in bytes.
+        var storedBytes: @Sendable () -> Int = { 0 }
         /// How far the transport has got with the snapshots for a peer.
         var snapshotTransfer: @Sendable (MemberID) -> SnapshotDatabases.Transfer = { _ in .init() }
 
@@ -39,10 +41,7 @@ extension ConsensusRole {
         /// The value of `--proactive-leader-changes`. If false, the leader changes only in the
         /// cases in which it would change with etcd.
         package var changesLeaderProactively: Bool
-        /// The `Limits` of the same names, or less with little memory.
-        let backlogBytesMax: Int
-        let logCacheBytes: Int
-        let inflightBytesMax: Int
+        let memory: MemoryShares
 
         var electionMilliseconds: UInt64 { tickMilliseconds * UInt64(electionTicks) }
 
@@ -51,7 +50,7 @@ extension ConsensusRole {
             advancesFirstElection: Bool, preVote: Bool, firstReadContext: UInt64,
             catchUpEntries: UInt64?, leaderPriority: Int8 = 0,
             changesLeaderProactively: Bool = true,
-            memoryBytes: Int = .max
+            memory: MemoryShares = .unlimited
         ) {
             self.localID = localID
             self.tickMilliseconds = tickMilliseconds
@@ -62,9 +61,7 @@ extension ConsensusRole {
             self.catchUpEntries = catchUpEntries
             self.leaderPriority = leaderPriority
             self.changesLeaderProactively = changesLeaderProactively
-            backlogBytesMax = min(Limits.backlogBytesMax, memoryBytes / 8)
-            logCacheBytes = min(Limits.logCacheBytes, memoryBytes / 16)
-            inflightBytesMax = min(Limits.inflightBytesMax, memoryBytes / 16)
+            self.memory = memory
         }
     }
 }

@@ -1,10 +1,11 @@
 //  Drives the Raft core: passes a batch of inputs to it, takes one `Ready` for the whole batch, and
-//  dispatches that `Ready`. This is where writes are batched (Consensus.md). The file is long
-//  because all inputs change the same private state.
+//  dispatches that `Ready`. This is where writes are batched (Consensus.md). It has over 500
+//  lines because all inputs change the same private state.
 
 import DequeModule
 import EtcdProto
 import EtcdStateMachine
+package import EtcdWAL
 package import Logging
 package import Raft
 package import RuntimeCore
@@ -34,6 +35,8 @@ package struct ConsensusRole: Role, ~Copyable {
     private var forwarded = ForwardedProposals()
     private var reads: ReadIndexRounds
     private var lagging: LaggingFollowers
+    private var replay: WALReplay
+    private let storedBytes: @Sendable () -> Int
     /// The highest term of an append that this member has received.
     private var lastAppendTerm = Term(0)
     /// Whether this member is the only voter, which needs no votes of others to lead.
@@ -52,7 +55,7 @@ package struct ConsensusRole: Role, ~Copyable {
 
     package init(
         settings: Settings, sensors: Sensors = Sensors(), node: consuming RawNode,
-        confState: ConfState, status: ReplicaStatus,
+        omitted: [WALPiece] = [], confState: ConfState, status: ReplicaStatus,
         metrics: ReplicaMetrics, logger: Logger, now: Instant
     ) {
         self.settings = settings
@@ -65,6 +68,8 @@ package struct ConsensusRole: Role, ~Copyable {
         eventLog = RaftEventLog(id: settings.localID, logger: named)
         learners = Set(confState.learners)
         startCommit = node.commit
+        replay = WALReplay(omitted)
+        storedBytes = sensors.storedBytes
         self.node = node
         nextTick = now.advanced(byMilliseconds: settings.tickMilliseconds)
         tickMonitor = LeaderTickMonitor(
@@ -90,6 +95,7 @@ package struct ConsensusRole: Role, ~Copyable {
     ) {
         node.abstains = status.abstains || node.hasLostEntries
         node.mayLeadAlone = status.mayLeadAlone
+        node.limitUncommitted(toBytes: waitingBytesMax)
         for input in inputs {
             if case .propose(let proposal) = input, case .normal(let data) = proposal.payload {
                 take(proposal, data, &outputs)
@@ -106,6 +112,10 @@ package struct ConsensusRole: Role, ~Copyable {
         // The drain may have found the leader that held proposals need, or confirmed the ReadIndex
         // round that the next reads wait for. No other event would wake this role for them.
         if releaseWaiting(now.monotonic, &outputs) { drain(now.monotonic, &outputs) }
+        if let piece = replay.next(of: node) {
+            compactLog()
+            outputs.append(.readPiece(piece))
+        }
     }
 
     // MARK: inputs
@@ -114,8 +124,11 @@ package struct ConsensusRole: Role, ~Copyable {
     private var isBacklogFull: Bool {
         writes.outstanding.count >= Limits.backlogWritesMax
             || node.commit - node.appliedIndex >= Limits.backlogEntriesMax
-            || node.unappliedBytes >= settings.backlogBytesMax
+            || node.unappliedBytes >= settings.memory.unappliedBytes
     }
+
+    /// The most bytes of the entries that wait to be committed, or to be proposed.
+    private var waitingBytesMax: Int { settings.memory.clientBudget(beside: storedBytes()) }
 
     /// Returns false if an append must be dropped; the leader sends its entries again. The first
     /// append of a term always passes. The response tells the new leader which entries to keep.
@@ -167,6 +180,8 @@ package struct ConsensusRole: Role, ~Copyable {
         case .applied(let index):
             node.applied(upTo: index)
             status.revocations.remove(upTo: index)
+            // The entries of a whole tick can be too many.
+            node.compactLog(toBytes: settings.memory.logCacheBytes + settings.memory.inflightBytes)
         case .closeLog(let index):
             lagging.close(upTo: index)
             if index >= node.firstIndex { node.compactLog(upTo: index) }
@@ -174,6 +189,8 @@ package struct ConsensusRole: Role, ~Copyable {
             confChangeApplied(change, index, &outputs)
         case .entriesRead(let read, let result):
             lagging.finish(read, result, of: &node, &outputs)
+        case .pieceRead(let result):
+            replay.finish(result, of: &node, &outputs)
         case .snapshotReady(let snapshot, let peer):
             if node.provideSnapshot(snapshot, to: peer) {
                 lagging.snapshotBegan(to: peer, at: snapshot.metadata.index)
@@ -298,7 +315,7 @@ package struct ConsensusRole: Role, ~Copyable {
     /// Drops all but the newest applied entries from memory. The WAL has them, both for a restart
     /// and for followers.
     private mutating func compactLog() {
-        node.compactLog(toBytes: settings.logCacheBytes)
+        node.compactLog(toBytes: settings.memory.logCacheBytes)
         // A follower gets whatever is in memory, and this setting promises it a snapshot instead.
         if let kept = settings.catchUpEntries, node.appliedIndex.rawValue > kept {
             node.compactLog(upTo: LogIndex(node.appliedIndex.rawValue - kept))
@@ -324,7 +341,9 @@ package struct ConsensusRole: Role, ~Copyable {
             outputs.append(.failed([proposal.id], .notLeader))
         } else if proposal.changesMembership {
             if !changes.add(proposal) { outputs.append(.failed([proposal.id], .tooManyRequests)) }
-        } else if held.count >= Limits.proposalQueueMax || heldBytes >= settings.backlogBytesMax {
+        } else if held.count >= Limits.proposalQueueMax
+            || heldBytes >= min(waitingBytesMax, Limits.backlogBytesMax)
+        {
             outputs.append(.failed([proposal.id], .tooManyRequests))
         } else {
             held.append(proposal)

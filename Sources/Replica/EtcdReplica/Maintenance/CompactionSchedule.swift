@@ -36,7 +36,9 @@ struct CompactionSchedule {
         return compactor.check(
             now: now, isLeader: isLeader, currentRevision: store.reader.currentRevision,
             needsSpace: !store.hasCompaction
-                && views.quota.needsCompaction(inUse: views.usedBytes))
+                && (views.quota.needsCompaction(inUse: views.usedBytes) || views.memory.isHalfFull
+                    || views.isMemoryFull)
+        )
     }
 
     /// Runs the next step of the compaction if it is due. Between the steps are pauses, in which

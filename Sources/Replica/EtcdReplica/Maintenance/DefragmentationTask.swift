@@ -2,12 +2,16 @@
 //  copy.
 
 import EtcdBackend
+import EtcdMVCC
 import EtcdProto
 import EtcdStateMachine
 import Logging
 import RuntimeCore
 
 struct DefragmentationTask {
+    /// The most memory for the writes during a defragmentation, however much the member has.
+    private static let journalBytesMax = 1 << 30
+
     private let v3State: V3State
     private let clock: any Clock
     private let logger: Logger
@@ -28,7 +32,8 @@ struct DefragmentationTask {
     ) {
         if began == nil {
             do throws(BackendError) {
-                let job = try v3State.backend.beginDefragment()
+                let job = try v3State.backend.beginDefragment(
+                    journalBytesMax: min(Self.journalBytesMax, v3State.store.reader.budget.limit))
                 outputs.append(
                     .background {
                         job.run()
@@ -44,7 +49,8 @@ struct DefragmentationTask {
         waiters.append(address)
     }
 
-    mutating func finish(_ job: DefragmentJob, _ replies: inout ReplyBatches) {
+    /// - Parameter mayCommit: whether the state may be committed now.
+    mutating func finish(_ job: DefragmentJob, mayCommit: Bool, _ replies: inout ReplyBatches) {
         let metrics = v3State.views.metrics
         metrics.defragmentsNow.set(false)
         if let began {
@@ -54,6 +60,8 @@ struct DefragmentationTask {
         began = nil
         let result: Result<V3Result, ServerError>
         let before = v3State.views.backend.sizeBytes
+        // If this commit fails, the defragmentation reports that it is missing.
+        if v3State.backend.isFlushed, mayCommit { try? v3State.commit() }
         do throws(BackendError) {
             try v3State.backend.finishDefragment(job)
             logger.info(

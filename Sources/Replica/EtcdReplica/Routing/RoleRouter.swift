@@ -4,6 +4,7 @@ import DequeModule
 import EtcdBackend
 package import EtcdMembership
 import EtcdStateMachine
+import EtcdWAL
 package import Raft
 package import RuntimeCore
 
@@ -30,7 +31,7 @@ package final class RoleRouter: Sendable {
         /// - Parameters:
         ///   - snapshots: encodes snapshots with many v2 keys; `nil` for `background`.
         ///   - syncs: runs the fsyncs of database commits, and no long-running work.
-        ///   - walReads: reads entries for followers from the WAL, which is in `files`.
+        ///   - walReads: reads entries from the WAL, which is in `files`.
         package init(
             send: @escaping @Sendable ([Message]) -> Void, background: any BackgroundPool,
             snapshots: (any BackgroundPool)? = nil, syncs: any BackgroundPool,
@@ -87,6 +88,14 @@ package final class RoleRouter: Sendable {
                 listeners.walReads.submit { [consensus, entries] in
                     consensus.postReserved(entries.perform(read))
                 }
+            case .readPiece(let piece):
+                listeners.walReads.submit { [consensus, files = listeners.files] in
+                    let result = Result { () throws(WALError) in try piece.read(in: files) }
+                    consensus.postReserved(.pieceRead(result))
+                }
+            case .replayFailed(let error):
+                status.failureTopic = error.adviceTopic
+                listeners.event(.failed("the WAL cannot be replayed: \(error)"))
             case .corruptedSegment(let sequence):
                 // A read begins at the head of a segment, so later entries need a new one.
                 log.postReserved(.leaveSegment(sequence))

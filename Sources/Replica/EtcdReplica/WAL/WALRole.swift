@@ -228,6 +228,10 @@ package struct WALRole: Role {
     /// Saves a snapshot file, and then its record in the WAL. The order matters, because the record
     /// promises that the file exists (Ordering.md, *snapshot order*).
     private func save(_ snapshot: Snapshot) throws(WALError) {
+        guard snapshot.data.count <= Snapshotter.partBytes else {
+            try snapshotter.save(snapshot)
+            return try record(snapshot.metadata)
+        }
         let start = clock.monotonic()
         let file = Snapshotter.encode(snapshot)
         let encoded = clock.monotonic()

@@ -67,7 +67,9 @@ package final class MaintenanceRequests: Sendable {
     package func alarm(_ request: AlarmRequest, context: CallContext, address: ReplyAddress)
         -> Result<RequestID, ServerError>
     {
-        proposer.propose(.alarm(request), context, address)
+        var request = request
+        request.lacksMemory = false
+        return proposer.propose(.alarm(request), context, address)
     }
 
     /// Proposes to begin a new backup line. There is no reply: if the proposal is lost, the next

@@ -88,12 +88,13 @@ package final class V2Requests: Sendable {
         return proposer.propose(id, data, address: address)
     }
 
-    /// Returns whether the v2 keys alone stay within the quota after this request, which bounds
-    /// their memory. As in etcd, the v3 keys and the NOSPACE alarm do not count. Deletes and TTL
-    /// refreshes need no space.
+    /// Returns whether all members have the memory for this request, and the v2 keys alone stay
+    /// within the quota. As in etcd, the v3 keys and a NOSPACE alarm for their quota do not count.
+    /// Deletes and TTL refreshes need no space.
     private func hasRoom(for request: V2Request) -> Bool {
         let isRefresh = request.refresh == true && request.previousExists != false
         guard request.method == .post || request.method == .put && !isRefresh else { return true }
+        if replica.v3.isMemoryFull, v2State.grows(by: request) { return false }
         return replica.v3.quota.admits(
             cost: V2Store.cost(of: request.path, value: request.value), inUse: v2State.savedBytes)
     }

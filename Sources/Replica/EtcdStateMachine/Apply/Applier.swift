@@ -187,11 +187,16 @@ package struct Applier {
         guard case .alarm(let alarm) = request.kind, error == nil, alarm.action != .get,
             alarm.alarm != .none
         else { return }
+        var metadata: Logger.Metadata = [
+            "alarm": "\(alarm.alarm.name)", "from": "\(String(alarm.memberID, radix: 16))",
+        ]
+        if alarm.lacksMemory {
+            let name = members.member(MemberID(alarm.memberID))?.name ?? ""
+            metadata["cause"] = "the stored data fills its share of the memory of member \(name)"
+            metadata["next-step"] = "\(StoredMemory.cures)"
+        }
         logger.warning(
-            alarm.action == .activate ? "alarm raised" : "alarm disarmed",
-            metadata: [
-                "alarm": "\(alarm.alarm.name)", "from": "\(String(alarm.memberID, radix: 16))",
-            ])
+            alarm.action == .activate ? "alarm raised" : "alarm disarmed", metadata: metadata)
     }
 
     // MARK: member attributes, cluster version

@@ -163,10 +163,10 @@ struct V3Applier {
 
     private func revoke(_ request: LeaseRevokeRequest) throws -> V3Result {
         let keys = try v3State.lessor.keys(of: request.id)
-        try v3State.store.deleteKeys(keys, leases: v3State.attachments)
+        let deleted = try v3State.store.deleteKeys(keys, leases: v3State.attachments)
         v3State.lessor.remove(request.id, from: v3State.backend)
         v3State.views.metrics.leasesRevoked.add()
-        v3State.views.metrics.deletes.add(UInt64(keys.count))
+        v3State.views.metrics.deletes.add(UInt64(deleted))
         var response = LeaseRevokeResponse()
         complete(&response.header)
         return .leaseRevoke(response)
@@ -197,7 +197,8 @@ struct V3Applier {
         case .get:
             response.alarms = v3State.alarms.list(request.alarm)
         case .activate where request.alarm != .none:
-            v3State.alarms.activate(alarm, byClient: !isInternal, in: v3State.backend)
+            v3State.alarms.activate(
+                alarm, byClient: !isInternal, lacksMemory: request.lacksMemory, in: v3State.backend)
             response.alarms = [alarm]
         case .deactivate:
             if v3State.alarms.deactivate(alarm, in: v3State.backend) {

@@ -5,6 +5,7 @@ package import EtcdBackend
 import EtcdLease
 package import EtcdMVCC
 package import EtcdProto
+import Raft
 package import RuntimeCore
 package import Synchronization
 
@@ -127,6 +128,13 @@ extension V3ReadState {
                     let member = String($0.memberID, radix: 16)
                     return ("server_id=\"\(member)\",alarm_type=\"\($0.alarm.name)\"", 1)
                 })
+        }
+        memory.write(into: &text)
+        if case let members = self.alarms.withoutMemory, !members.isEmpty {
+            text.family(
+                "etcd_swift_memory_alarm",
+                "1 for each member that has raised NOSPACE because its memory is full.",
+                type: "gauge", members.map { ("server_id=\"\($0)\"", 1) })
         }
         text.gauge(
             "etcd_debugging_auth_revision", "The current revision of auth store.",

@@ -17,7 +17,7 @@ package struct SavedV2Keys: Sendable {
 
     /// Returns the copy in the database; `nil` if there is none. Reads one chunk at a time.
     package static func load(from backend: Backend) throws(V2KeysCorruption) -> SavedV2Keys? {
-        try load { backend.get(V2KeysRecords.bucket, key: $0) }
+        try load(memory: backend.settings.memory) { backend.get(V2KeysRecords.bucket, key: $0) }
     }
 
     /// Like `load(from:)`, for a database that a member may be using. Fails if the member replaces
@@ -30,7 +30,7 @@ package struct SavedV2Keys: Sendable {
         if values[V2KeysHeader.key] == nil, !values.isEmpty || !isComplete {
             throw V2KeysCorruption(description: "the saved v2 keys have no status")
         }
-        return try load { values[$0] }
+        return try load(memory: .unlimited) { values[$0] }
     }
 
     /// Returns the status of the copy in the database, after it has verified the checksums of the
@@ -49,13 +49,14 @@ package struct SavedV2Keys: Sendable {
         }
     }
 
-    private static func load(_ value: @escaping (Bytes) -> Bytes?) throws(V2KeysCorruption)
-        -> SavedV2Keys?
+    private static func load(memory: MemoryShares, _ value: @escaping (Bytes) -> Bytes?)
+        throws(V2KeysCorruption) -> SavedV2Keys?
     {
         guard let header = try verifiedHeader(value) else { return nil }
         do {
             var keys = header.image.keys.makeIterator()
-            let store = V2Store(try V2Image(saved: .empty) { keys.next().flatMap(value) })
+            let store = V2Store(
+                try V2Image(saved: .empty) { keys.next().flatMap(value) }, memory: memory)
             for key in header.changes.keys {
                 var reader = ProtobufReader(value(key) ?? .empty)
                 while let change = try V2Change(from: &reader) { try store.redo(change) }

@@ -113,7 +113,9 @@ package struct V2KeysRecords {
     package mutating func finish() throws(BackendError) {
         if isInStep { return }
         while next != nil || !unused.isEmpty {
-            if backend.pendingBytes >= Self.commitBytes { try backend.commit() }
+            if backend.pendingBytes >= min(Self.commitBytes, backend.settings.batchBytesMax) {
+                try backend.commit()
+            }
             writeStep()
         }
     }

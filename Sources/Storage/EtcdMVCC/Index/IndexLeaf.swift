@@ -43,6 +43,15 @@ struct IndexLeaf {
     /// Returns whether the key is stored in a separate allocation.
     func isExternal(_ slot: Int) -> Bool { suffixLength(word(slot)) == Self.external }
 
+    /// Returns the memory of a key outside its leaf, which is 0 unless the key is external.
+    func externalBytes(_ slot: Int) -> Int {
+        isExternal(slot) ? Self.externalBytes(ofKeyWith: keyLength(slot)) : 0
+    }
+
+    static func externalBytes(ofKeyWith length: Int) -> Int {
+        length > IndexNode.inlineKeyBytesMax ? MemoryShares.allocatedBytes(for: length) : 0
+    }
+
     private func externalKey(_ slot: Int) -> UnsafeRawBufferPointer {
         let block = (start(slot) + 2).loadUnaligned(as: UnsafeMutableRawPointer.self)
         return UnsafeRawBufferPointer(start: block + 8, count: block.load(as: Int.self))

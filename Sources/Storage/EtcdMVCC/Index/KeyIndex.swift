@@ -24,6 +24,10 @@ struct KeyIndex {
 
     var isEmpty: Bool { newest == nil }
 
+    /// The memory of the list outside its table. The packed bytes count four times: their array
+    /// grows by doubling, and a save of the index encodes them with twice their size.
+    var memoryBytes: Int { older.isEmpty ? 0 : 48 + 4 * older.bytes.count }
+
     /// The number of revisions in the list. Computing it takes linear time.
     var count: Int {
         var count = 0
@@ -82,25 +86,43 @@ struct KeyIndexTable {
     /// The number that stands for "no older revisions".
     static let none: UInt32 = 0
 
-    private var table: ContiguousArray<KeyIndex> = [KeyIndex()]
+    /// The memory of one `KeyIndex` in the table.
+    static let slotBytes = MemoryLayout<KeyIndex>.stride
+    private static let blockSlots = 1_024
+
+    /// The table in blocks, so that it is not copied when it grows.
+    private var blocks: [ContiguousArray<KeyIndex>] = [[KeyIndex()]]
+    private var count = 1
     private var free: [UInt32] = []
+    private var listBytes = 0
+
+    var memoryBytes: Int { count * Self.slotBytes + free.capacity * 4 + listBytes }
+    /// The number of keys that can get a `KeyIndex` before the table grows.
+    var freeSlots: Int { free.count }
 
     mutating func make() -> UInt32 {
         if let number = free.popLast() { return number }
-        precondition(table.count < UInt32.max)
-        table.append(KeyIndex())
-        return UInt32(table.count - 1)
+        precondition(count < UInt32.max)
+        if count.isMultiple(of: Self.blockSlots) { blocks.append([]) }
+        blocks[blocks.count - 1].append(KeyIndex())
+        count += 1
+        return UInt32(count - 1)
     }
 
     mutating func remove(_ number: UInt32) {
-        table[Int(number)] = KeyIndex()
+        self[number] = KeyIndex()
         free.append(number)
         // Releases the memory after a compaction of everything.
-        if free.count == table.count - 1 { self = KeyIndexTable() }
+        if free.count == count - 1 { self = KeyIndexTable() }
     }
 
     subscript(_ number: UInt32) -> KeyIndex {
-        _read { yield table[Int(number)] }
-        _modify { yield &table[Int(number)] }
+        _read { yield blocks[Int(number) / Self.blockSlots][Int(number) % Self.blockSlots] }
+        _modify {
+            let (block, slot) = Int(number).quotientAndRemainder(dividingBy: Self.blockSlots)
+            listBytes -= blocks[block][slot].memoryBytes
+            yield &blocks[block][slot]
+            listBytes += blocks[block][slot].memoryBytes
+        }
     }
 }

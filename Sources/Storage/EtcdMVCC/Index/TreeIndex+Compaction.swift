@@ -16,7 +16,8 @@ extension TreeIndex {
     /// `removed`.
     ///
     /// Each key keeps all revisions after `main`. It also keeps its newest revision as of `main`,
-    /// unless that is a deletion older than `main`.
+    /// unless that is a deletion older than `main`. A key that was deleted at `main` leaves the
+    /// index, but its tombstone is not in `removed`: watchers that start at `main` need the record.
     /// - Returns: whether all keys are done. Otherwise `position` is set to the key to continue
     ///   with.
     mutating func compactNext(
@@ -32,7 +33,7 @@ extension TreeIndex {
         while !root.isLeaf, root.count == 1 {
             let old = root
             root = old.child(0)
-            old.deallocate()
+            release(old)
         }
         guard case .upTo(let next?) = progress else { return true }
         position = Bytes(next)
@@ -81,9 +82,12 @@ extension TreeIndex {
             let isDone = compactPast(
                 of: state, leaf, slot, at: main, limit: most - removed.count, into: &removed)
             if !isDone || removed.count >= most { return leaf.key(slot) }
-            if state.isTombstone, state.revision.main < main {
-                removed.append(RevisionKey(state.revision, isTombstone: true))
+            if state.isTombstone, state.revision.main <= main {
+                if state.revision.main < main {
+                    removed.append(RevisionKey(state.revision, isTombstone: true))
+                }
                 compactableChange -= 1
+                treeBytes -= leaf.externalBytes(slot)
                 leaf.remove(slot)
             } else {
                 slot += 1
@@ -112,15 +116,20 @@ extension TreeIndex {
 
     // MARK: merging
 
+    private mutating func release(_ node: IndexNode) {
+        treeBytes -= IndexNode.byteCount
+        node.deallocate()
+    }
+
     /// Merges a child that has become small with an adjacent one, if one node can hold both. An
     /// empty child can always be merged, unless it is the only one.
-    private func merge(_ slot: Int, of branch: IndexNode) {
+    private mutating func merge(_ slot: Int, of branch: IndexNode) {
         if slot > 0, join(slot - 1, of: branch) { return }
         if slot + 1 < branch.count { _ = join(slot, of: branch) }
     }
 
     /// Moves the child after `slot` into the one at `slot`; `false` if there is no room.
-    private func join(_ slot: Int, of branch: IndexNode) -> Bool {
+    private mutating func join(_ slot: Int, of branch: IndexNode) -> Bool {
         let left = branch.child(slot)
         let right = branch.child(slot + 1)
         if left.isLeaf {
@@ -130,7 +139,7 @@ extension TreeIndex {
             guard join(left, right, separator: branch.key(slot + 1)) else { return false }
             left.summary = left.computeSummary()
         }
-        right.deallocate()
+        release(right)
         branch.removeChild(slot + 1)
         branch.improvePrefixes(first: slot, last: slot)
         return true

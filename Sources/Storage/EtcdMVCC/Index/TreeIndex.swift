@@ -6,8 +6,10 @@ import RuntimeCore
 /// The key index: an ordered map in memory from keys to their stored revisions. It is not
 /// thread-safe; `StoreReader` guards it with a lock.
 ///
-/// It always contains every record of the bucket `key`, including deletions, so that a compaction
-/// finds all records to delete. The newest revision of a key is in a leaf, together with the key.
+/// It contains every record of the bucket `key`, including deletions, so that a compaction finds
+/// all records to delete. The only exception is in `MVCCStore.Compaction.earlier`.
+///
+/// The newest revision of a key is in a leaf, together with the key.
 /// Older revisions are in a `KeyIndex`. A key of 32 bytes without older revisions takes 15 to 55
 /// bytes, depending on how much it has in common with its neighbors.
 ///
@@ -17,6 +19,8 @@ import RuntimeCore
 struct TreeIndex: ~Copyable, @unchecked Sendable {
     var root: IndexNode
     var pasts: KeyIndexTable
+    /// The memory of the nodes and of the long keys outside them.
+    var treeBytes: Int
     /// The changes that the current operation makes to the summaries of all nodes on its path.
     var liveChange = 0
     var compactableChange = 0
@@ -28,12 +32,36 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
     init(root: IndexNode = IndexNode.make(level: 0), pasts: KeyIndexTable = KeyIndexTable()) {
         self.root = root
         self.pasts = pasts
+        treeBytes = Self.bytes(below: root)
     }
 
     deinit { Self.free(root) }
 
     /// The number of keys that exist now, which excludes deleted keys.
     var keyCount: Int { root.summary.live }
+
+    /// About how much memory the index takes once all keys are deleted, but not yet compacted.
+    ///
+    /// A deletion adds a revision, so the index is largest just before it can shrink. Each key then
+    /// needs a `KeyIndex`, and a longer entry, for which a full leaf splits. How many leaves split
+    /// depends on the keys. With keys of 60 to 300 bytes, the index may be a third larger.
+    var memoryBytes: Int {
+        let leafGrowthBytes = 48
+        return treeBytes + pasts.memoryBytes + keyCount * leafGrowthBytes
+            + max(0, keyCount - pasts.freeSlots) * KeyIndexTable.slotBytes
+    }
+
+    static func bytes(below node: IndexNode) -> Int {
+        (0..<node.count).reduce(IndexNode.byteCount) { sum, slot in
+            guard node.isLeaf else { return sum + bytes(below: node.child(slot)) }
+            return sum + IndexLeaf(node).externalBytes(slot)
+        }
+    }
+
+    private mutating func makeNode(level: Int) -> IndexNode {
+        treeBytes += IndexNode.byteCount
+        return IndexNode.make(level: level)
+    }
 
     /// The state that a put replaced, and the new create revision and version.
     struct Written: Equatable {
@@ -87,7 +115,7 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
         liveChange = 0
         compactableChange = 0
         guard let split = write(key, in: root, change) else { return }
-        let grown = IndexNode.make(level: root.level + 1)
+        let grown = makeNode(level: root.level + 1)
         grown.insertChild(root, key: UnsafeRawBufferPointer(start: nil, count: 0), at: 0)
         split.separator.withUnsafeBytes { grown.insertChild(split.node, key: $0, at: 1) }
         grown.summary = grown.computeSummary()
@@ -141,6 +169,7 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
             isAscending = false
         } else {
             state = change(nil)
+            treeBytes += IndexLeaf.externalBytes(ofKeyWith: key.count)
             liveChange = state.isTombstone ? 0 : 1
             compactableChange = state.isTombstone ? 1 : 0
             isAscending =
@@ -160,7 +189,7 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
     private mutating func splitLeaf(
         _ leaf: IndexLeaf, toInsert state: KeyState, _ key: UnsafeRawBufferPointer, at slot: Int
     ) -> Split {
-        let right = IndexLeaf(IndexNode.make(level: 0))
+        let right = IndexLeaf(makeNode(level: 0))
         let separator: [UInt8]
         if isAscending || !leaf.hasPrefix(key) {
             // Give the new key a leaf of its own instead of splitting in the middle. For ascending
@@ -204,7 +233,8 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
 
     /// Inserts the new right half of a child that was split into `branch` at `slot`, and updates
     /// the branch's summary. If `branch` had to be split as well, returns its right half.
-    private func insertChild(_ split: Split, at slot: Int, of branch: IndexNode) -> Split? {
+    private mutating func insertChild(_ split: Split, at slot: Int, of branch: IndexNode) -> Split?
+    {
         if branch.hasRoom(forChildWithKeyOf: split.separator.count) {
             split.separator.withUnsafeBytes {
                 branch.insertChild(split.node, key: $0, at: slot)
@@ -215,7 +245,7 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
             updateSummary(of: branch, maxMain: maxMain)
             return nil
         }
-        let right = IndexNode.make(level: branch.level)
+        let right = makeNode(level: branch.level)
         right.setPrefixLength(branch.prefixLength)
         let middle = branch.middleSlot
         let separator = Array(branch.key(middle))

@@ -82,22 +82,26 @@ struct IndexBlockEncoder {
 /// Reads an index from its file.
 struct IndexFileReader: ~Copyable {
     private let removed: RemovedRevisions
+    private let compactions: [Int64]
     /// The highest main revision that the file may contain.
     private let last: Int64
     private var builder = TreeIndexBuilder()
     private var keys: UInt64 = 0
 
     /// Returns the index in the file that `saved` describes, without the revisions in `removed`.
-    static func read(_ file: any File, _ saved: SavedIndex, without removed: RemovedRevisions)
-        throws
-        -> TreeIndex
-    {
+    ///
+    /// - Parameter compactions: a key is dropped if all that is left of it is a deletion at one of
+    ///   these revisions.
+    static func read(
+        _ file: any File, _ saved: SavedIndex, without removed: RemovedRevisions,
+        deletedAt compactions: [Int64] = []
+    ) throws -> TreeIndex {
         let size = try file.size()
         let header = try file.read(at: 0, count: IndexFile.headerBytes)
         guard header == IndexFile.header(saved.id) else {
             throw IndexFileError(description: "the file has the wrong header")
         }
-        var reader = IndexFileReader(removed: removed, last: saved.last)
+        var reader = IndexFileReader(removed: removed, compactions: compactions, last: saved.last)
         var crc = header.withUnsafeBytes { CRC32C.extend(0, with: $0) }
         var offset = IndexFile.headerBytes
         while true {
@@ -126,7 +130,8 @@ struct IndexFileReader: ~Copyable {
         }
     }
 
-    private init(removed: RemovedRevisions, last: Int64) {
+    private init(removed: RemovedRevisions, compactions: [Int64], last: Int64) {
+        self.compactions = compactions
         self.removed = removed
         self.last = last
     }
@@ -161,14 +166,17 @@ struct IndexFileReader: ~Copyable {
                 leaf.storeExternal(key, at: slot)
             }
             if leaf.flags(slot).contains(.past) {
-                guard let past = input.pastRevisions(before: leaf.state(slot).revision) else {
-                    return discard(leaf, from: slot + 1)
-                }
+                guard let past = input.past(before: leaf.state(slot).revision, without: removed)
+                else { return discard(leaf, from: slot + 1) }
                 restore(past, of: slot, in: leaf)
             }
             if checksAll, removed.contains(leaf.state(slot).revision) {
                 // Compactions remove the oldest revisions of a key first.
                 if leaf.flags(slot).contains(.past) { return discard(leaf, from: slot + 1) }
+                leaf.remove(slot)
+            } else if leaf.flags(slot).intersection([.tombstone, .past]) == .tombstone,
+                compactions.contains(leaf.main(slot))
+            {
                 leaf.remove(slot)
             } else {
                 slot += 1
@@ -179,12 +187,11 @@ struct IndexFileReader: ~Copyable {
         return true
     }
 
-    private mutating func restore(_ past: [PastRevision], of slot: Int, in leaf: IndexLeaf) {
-        let kept = past.drop { removed.contains($0.revision) }
+    private mutating func restore(_ past: KeyIndex, of slot: Int, in leaf: IndexLeaf) {
         let saved = leaf.state(slot)
         var state = saved
-        state.past = kept.isEmpty ? KeyIndexTable.none : builder.pasts.make()
-        for revision in kept { builder.pasts[state.past].append(revision) }
+        state.past = past.isEmpty ? KeyIndexTable.none : builder.pasts.make()
+        if !past.isEmpty { builder.pasts[state.past] = past }
         let isReplaced = leaf.replace(slot, saved, with: state)
         precondition(isReplaced, "the state is not longer than before")
     }
@@ -237,19 +244,22 @@ private struct BlockInput {
         return IndexLeaf(node)
     }
 
-    /// Reads the older revisions of a key, which must ascend and be before `newest`.
-    mutating func pastRevisions(before newest: Revision) -> [PastRevision]? {
+    /// Reads the older revisions of a key, which must ascend and be before `newest`. Drops the
+    /// oldest ones as far as they are in `removed`.
+    mutating func past(before newest: Revision, without removed: RemovedRevisions) -> KeyIndex? {
         guard let count = number() else { return nil }
-        var past: [PastRevision] = []
+        var past = KeyIndex()
+        var last: Revision?
         for _ in 0..<count {
             guard let main = number().flatMap({ Int64(exactly: $0) }), let sub = number() else {
                 return nil
             }
             let next = PastRevision(
                 main: main, sub: UInt32(truncatingIfNeeded: sub >> 1), isTombstone: sub & 1 == 1)
-            guard next.revision < newest, past.last.map({ $0.revision < next.revision }) ?? true
+            guard next.revision < newest, last.map({ $0 < next.revision }) ?? true
             else { return nil }
-            past.append(next)
+            last = next.revision
+            if !past.isEmpty || !removed.contains(next.revision) { past.append(next) }
         }
         return past
     }

@@ -29,7 +29,14 @@ struct CompactedRecords {
         parts = Array(repeating: [], count: Int(Self.portions) * 2)
     }
 
-    /// Adds a revision. It must not be called after `take`.
+    /// Frees the memory of a list from which all revisions were taken, and allows `append` again.
+    mutating func reopen() {
+        precondition(count == 0)
+        parts = Array(repeating: [], count: parts.count)
+        next = 0
+    }
+
+    /// Adds a revision. After `take`, it needs a call of `reopen`.
     mutating func append(_ key: RevisionKey) {
         precondition(next == 0)
         let main = key.revision.main

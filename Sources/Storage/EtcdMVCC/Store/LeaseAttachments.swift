@@ -10,9 +10,3 @@ package protocol LeaseAttachments: AnyObject {
     func attach(_ key: Bytes, to lease: Int64)
     func detach(_ key: Bytes, from lease: Int64)
 }
-
-/// A key that was attached to a lease when the store was opened.
-package struct LeaseAttachment: Sendable, Hashable {
-    package let key: Bytes
-    package let lease: Int64
-}

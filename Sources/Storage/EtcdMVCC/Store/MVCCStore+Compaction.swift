@@ -16,6 +16,13 @@ extension MVCCStore {
         let revision: Int64
         var phase: Phase
         var records: CompactedRecords
+        /// The revisions of the earlier compactions whose tombstones may still be stored,
+        /// ascending.
+        ///
+        /// A compaction keeps the tombstones of its own revision, but drops their keys from the
+        /// index. Otherwise a member whose memory is full could never free it by one large delete:
+        /// while it refuses writes, there is no later revision to compact.
+        var earlier: [Int64]
         /// The job that computes this compaction's hash, until `takeHashJob` returns it. A
         /// compaction that resumes an interrupted one has no job, because some of the records to
         /// hash have already been deleted.
@@ -27,13 +34,18 @@ extension MVCCStore {
             /// The compaction removes revisions from the index, and collects them in `records`. The
             /// value is the key at which it continues.
             case index(Bytes)
-            /// The compaction deletes the collected records from the database.
-            case records
+            /// The compaction deletes the collected records from the database. If they were too
+            /// many for one round, it then continues in the index at the key `resume`.
+            case records(resume: Bytes?)
+            /// The compaction deletes the tombstones of the first revision in `earlier`, from this
+            /// sub revision on.
+            case tombstones(Int64)
         }
 
         /// `previous` is the revision of the previous compaction.
         init(at revision: Int64, after previous: Int64) {
             self.revision = revision
+            earlier = previous > 0 ? [previous] : []
             phase = .index(.empty)
             records = CompactedRecords(previous: previous, main: revision)
         }
@@ -72,6 +84,7 @@ extension MVCCStore {
         // them.
         if var unfinished = compaction {
             for key in unfinished.records.take(Int.max) { next.records.append(key) }
+            next.earlier = unfinished.earlier + next.earlier
         } else {
             next.hash = CompactionHashJob(
                 reader: reader, revision: revision, compactRevision: previous)
@@ -91,23 +104,56 @@ extension MVCCStore {
     package func compactStep(limit: Int) -> Bool {
         guard var current = compaction.take() else { return true }
         let limit = max(limit, 1)
+        let before = compactedRecords
         switch current.phase {
         case .index(let position):
             compactIndex(&current, from: position, limit: limit)
-        case .records:
-            let keys = takeRecords(of: &current, limit: limit)
-            noteRemoved(keys)
-            compactedRecords += keys.count
-            for key in keys { backend.delete(StoreBuckets.key, key: key.bytes) }
-            if current.records.count == 0 {
-                write(current.revision, to: StoreBuckets.finishedCompactRevision)
-                updateSavedIndex()
-                return true
-            }
+        case .records(let resume):
+            delete(takeRecords(of: &current, limit: limit))
+            guard current.records.count == 0 else { break }
+            current.records.reopen()
+            current.phase = resume.map { .index($0) } ?? .tombstones(0)
+        case .tombstones: break
+        }
+        if deleteTombstones(of: &current, limit: limit - (compactedRecords - before)) {
+            write(current.revision, to: StoreBuckets.finishedCompactRevision)
+            updateSavedIndex()
+            return true
         }
         current.writtenPages = 0
         compaction = current
         return false
+    }
+
+    /// - Parameter keys: ascending.
+    private func delete(_ keys: [RevisionKey]) {
+        noteRemoved(keys)
+        compactedRecords += keys.count
+        for key in keys { backend.delete(StoreBuckets.key, key: key.bytes) }
+    }
+
+    /// Deletes up to `limit` tombstones of earlier compactions, if all older records are deleted.
+    /// Returns true if the compaction has nothing more to delete.
+    private func deleteTombstones(of current: inout Compaction, limit: Int) -> Bool {
+        guard case .tombstones(var sub) = current.phase else { return false }
+        var keys: [RevisionKey] = []
+        defer { delete(keys) }
+        while let main = current.earlier.first {
+            var next: Int64?
+            backend.scan(
+                StoreBuckets.key, from: RevisionKey(Revision(main: main, sub: sub)).bytes,
+                to: RevisionKey(Revision(main: main + 1, sub: 0)).bytes
+            ) { key, _ in
+                guard let key = RevisionKey(key), key.isTombstone else { return true }
+                if keys.count < limit { keys.append(key) } else { next = key.revision.sub }
+                return next == nil
+            }
+            current.phase = .tombstones(next ?? 0)
+            if next != nil { return false }
+            current.earlier.removeFirst()
+            sub = 0
+        }
+        return true
     }
 
     /// Returns the records for one step, and starts to read their leaves from the disk.
@@ -133,15 +179,18 @@ extension MVCCStore {
     private func compactIndex(_ current: inout Compaction, from start: Bytes, limit: Int) {
         var position = start
         var removed: [RevisionKey] = []
+        var isDone = false
         for _ in 0..<settings.compactionLeavesMax where removed.count < limit {
-            let isDone = reader.state.write { state in
+            isDone = reader.state.write { state in
                 state.index.compactNext(
                     at: current.revision, from: &position, limit: limit, into: &removed)
             }
-            current.phase = isDone ? .records : .index(position)
             if isDone { break }
         }
         for key in removed { current.records.append(key) }
+        let isFull = current.records.count > settings.compactionRoundMax
+        current.phase =
+            isDone || isFull ? .records(resume: isDone ? nil : position) : .index(position)
     }
 
     private func write(_ revision: Int64, to key: Bytes) {

@@ -28,12 +28,15 @@ final class StoreContent {
     private(set) var records = 0
     /// The whole pages that those records fill.
     private(set) var pages = 0
+    /// The revisions of the last compactions, whose deleted keys the index omits.
+    private var compactions: [Int64] = []
     private var index: TreeIndex? = TreeIndex()
     private var problem: MVCCError?
 
     init(of backend: Backend, savedIn files: IndexFiles?) throws(MVCCError) {
         let finished = try Self.revision(StoreBuckets.finishedCompactRevision, backend)
         let scheduled = try Self.revision(StoreBuckets.scheduledCompactRevision, backend)
+        compactions = [finished, scheduled].compactMap { $0 }
         if let files { readSavedIndex(in: files, of: backend) }
         restoreIndex(from: backend)
         if let problem { throw problem }
@@ -71,7 +74,7 @@ final class StoreContent {
             let file = try files.fileSystem.open(files.path(saved.id), .read, permissions: 0o600)
             defer { file.close() }
             index = try IndexFileReader.read(
-                file, saved, without: RemovedRevisions(revisions))
+                file, saved, without: RemovedRevisions(revisions), deletedAt: compactions)
             self.saved = saved
             currentRevision = max(currentRevision, saved.last)
         } catch {
@@ -141,8 +144,9 @@ final class StoreContent {
             {
                 return true
             }
-            index.restore(name, state)
             currentRevision = max(currentRevision, key.revision.main)
+            let isCompacted = key.isTombstone && compactions.contains(key.revision.main)
+            if !isCompacted || index.state(of: name) != nil { index.restore(name, state) }
             return true
         }
         self.index = consume index

@@ -42,14 +42,16 @@ extension MVCCStore {
     /// Deletes `keys` in ascending order within one revision, for the revocation of a lease.
     /// Ignores keys that do not exist. Returns the number of deleted keys.
     @discardableResult
-    package func deleteKeys(_ keys: [Bytes], leases: any LeaseAttachments)
+    package func deleteKeys(_ keys: consuming [Bytes], leases: any LeaseAttachments)
         throws(MVCCError) -> Int
     {
         var write = startWrite(leases, 0)
-        for key in keys.sorted() { _ = try write.delete(.single(key)) }
-        let count = write.events.count
+        keys.sort()
+        // Each key is freed as soon as it is deleted.
+        keys.reverse()
+        while let key = keys.popLast() { _ = write.delete(.single(key)) }
         try finish(&write)
-        return count
+        return write.changes
     }
 
     func startWrite(_ leases: any LeaseAttachments, _ maxResponseBytes: Int) -> StoreWrite {
@@ -68,10 +70,9 @@ extension MVCCStore {
     /// - Throws: `responseTooLarge` if the response exceeds its limit. The changes are visible even
     ///   then.
     func finish(_ write: inout StoreWrite) throws(MVCCError) {
-        if !write.events.isEmpty {
-            let pages = write.events.reduce(0) { $0 + Self.wholePages(in: $1.record.count) }
-            saving?.changes += write.events.count + pages
-            compaction?.writtenPages += pages
+        if write.changes > 0 {
+            saving?.changes += write.changes + write.pages
+            compaction?.writtenPages += write.pages
             events = write.events
             reader.publish(write.main)
         }
@@ -90,12 +91,22 @@ struct StoreWrite {
     /// The revision before the request.
     let before: Int64
     var budget: ResponseBudget
-    var events: [StoreEvent] = []
+    /// The number of changes so far, and the whole pages that their records fill.
+    private(set) var changes = 0
+    private(set) var pages = 0
+    /// The events of all changes; empty once `eventBytes` has exceeded its limit.
+    private(set) var events: [StoreEvent] = []
+    private(set) var eventBytes = 0
+
+    /// The memory of an event besides its key and its record.
+    private static let eventOverheadBytes = 200
+    /// The size of the keys after which a deletion takes no further key from the index at once.
+    private static let deletedKeyBytesMax = 256 << 10
 
     /// The revision of the changes.
     var main: Int64 { before + 1 }
     /// The revision in the response header: the new one as soon as something has changed.
-    var revision: Int64 { events.isEmpty ? before : main }
+    var revision: Int64 { changes == 0 ? before : main }
 
     /// The store without the changes of this request.
     var viewBefore: RevisionView {
@@ -135,7 +146,7 @@ struct StoreWrite {
     }
 
     private mutating func put(_ key: Bytes, value: Bytes, lease: Int64) {
-        let revision = Revision(main: main, sub: Int64(events.count))
+        let revision = Revision(main: main, sub: Int64(changes))
         let written = reader.state.write { state in
             key.withUnsafeBytes { state.index.put($0, at: revision, lease: lease) }
         }
@@ -174,32 +185,57 @@ struct StoreWrite {
             response.prevKVs = try range(RangeRequest(key: request.key, rangeEnd: request.rangeEnd))
                 .kvs
         }
-        response.deleted = Int64(try delete(KeyRange(key: request.key, rangeEnd: request.rangeEnd)))
+        response.deleted = Int64(delete(KeyRange(key: request.key, rangeEnd: request.rangeEnd)))
         response.header = ResponseHeader(revision: revision)
         return response
     }
 
     /// Deletes the keys in `range`, in order. Returns their number.
-    mutating func delete(_ range: KeyRange) throws(MVCCError) -> Int {
-        let found = try viewWithChanges.collect(range, at: revision, limit: Int.max) {
-            DeletionTarget(key: Bytes($0.key), lease: $0.state.lease)
-        }
+    mutating func delete(_ range: KeyRange) -> Int {
+        let first = changes
+        var rest = range
         // Delete in chunks and not key by key: each time that the lock of the index is taken, it
         // may have to wait for a range read.
-        for start in stride(from: 0, to: found.count, by: RevisionView.chunk) {
-            delete(found[start...].prefix(RevisionView.chunk))
+        while !rest.isEmpty, case let targets = nextTargets(in: rest), let last = targets.last {
+            delete(targets)
+            if range.isSingle { break }
+            rest = KeyRange(start: Bytes(last.key.array + [0]), end: range.end)
         }
-        return found.count
+        return changes - first
     }
 
     private struct DeletionTarget {
         let key: Bytes
         let lease: Int64
+
+        init(_ found: TreeIndex.Found) {
+            key = Bytes(found.key)
+            lease = found.state.lease
+        }
     }
 
-    private mutating func delete(_ targets: ArraySlice<DeletionTarget>) {
-        let revisions = (events.count...).lazy.map { [main] in Revision(main: main, sub: Int64($0))
+    /// Returns the first keys of a range that is not empty, at most a chunk.
+    private func nextTargets(in range: KeyRange) -> [DeletionTarget] {
+        reader.state.read { state in
+            if range.isSingle {
+                let found = range.start.withUnsafeBytes { state.index.find($0, at: main) }
+                return found.map { [DeletionTarget($0)] } ?? []
+            }
+            var targets: [DeletionTarget] = []
+            var bytes = 0
+            range.withBounds { bounds in
+                state.index.visit(bounds, at: main) { found in
+                    targets.append(DeletionTarget(found))
+                    bytes += targets[targets.count - 1].key.count
+                    return targets.count < RevisionView.chunk && bytes < Self.deletedKeyBytesMax
+                }
+            }
+            return targets
         }
+    }
+
+    private mutating func delete(_ targets: [DeletionTarget]) {
+        let revisions = (changes...).lazy.map { [main] in Revision(main: main, sub: Int64($0)) }
         reader.state.write { state in
             for (target, revision) in zip(targets, revisions) {
                 target.key.withUnsafeBytes { state.index.delete($0, at: revision) }
@@ -214,9 +250,15 @@ struct StoreWrite {
         }
     }
 
+    /// Notes a change whose record has been written, and keeps the memory of the request bounded.
     private mutating func append(
         _ key: Bytes, _ record: Bytes, at revision: Revision, createRevision: Int64, isDelete: Bool
     ) {
+        changes += 1
+        pages += MVCCStore.wholePages(in: record.count)
+        eventBytes += key.count + record.count + Self.eventOverheadBytes
+        backend.flushIfFull()
+        guard eventBytes <= reader.settings.eventBytesMax else { return events = [] }
         events.append(
             StoreEvent(
                 isDelete: isDelete, key: key, record: .heap(record),

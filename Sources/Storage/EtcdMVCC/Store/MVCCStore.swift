@@ -24,10 +24,22 @@ package final class MVCCStore {
         package var savedChangesMin = 100_000
         /// The size of the part of the index that one step saves.
         package var savedStepBytes = 4 << 20
+        /// The most revisions that a compaction collects before it deletes their records.
+        package var compactionRoundMax = Int.max
+        /// The most memory for the events of one write. Watchers read those of a larger write from
+        /// the database.
+        package var eventBytesMax = 2 << 20
         /// The memory for clients. It affects how responses are held, but never what is written.
         package var budget = MemoryBudget()
 
         package init() {}
+
+        package init(_ memory: MemoryShares) {
+            // The arrays of a round may be half empty.
+            compactionRoundMax = memory.maintenanceBytes / (2 * MemoryLayout<PastRevision>.stride)
+            eventBytesMax = min(eventBytesMax, memory.writeBufferBytes)
+            budget = MemoryBudget(memory)
+        }
     }
 
     package let reader: StoreReader
@@ -71,7 +83,8 @@ package final class MVCCStore {
     }
 
     /// Returns the changes of the last write in the order of their execution, all of them at
-    /// `reader.currentRevision`. Empty if it changed nothing, or if they have already been taken.
+    /// `reader.currentRevision`. Empty if it changed nothing, if they have already been taken,
+    /// or if they exceed `Settings.eventBytesMax`.
     package func takeEvents() -> [StoreEvent] {
         let taken = events
         events = []
@@ -82,8 +95,11 @@ package final class MVCCStore {
 
     /// Prepares for the replacement of the backend's file by a received snapshot. From now on until
     /// `restore`, reads that do not find their records fail with `unavailable`.
-    package func willReplace() {
-        reader.startReplacing()
+    ///
+    /// - Parameter releasesIndex: whether to free the key index now, because there may be no memory
+    ///   for two of them. All reads then fail in that way.
+    package func willReplace(releasesIndex: Bool = false) {
+        reader.startReplacing(releasesIndex: releasesIndex)
         reader.compactionHashes.databaseReplaced()
         compaction = nil
         events = []
@@ -109,20 +125,14 @@ package final class MVCCStore {
         saving?.removedRevisions = content.removed.revisions
     }
 
-    /// Returns the keys that are attached to leases, in key order. The lessor needs them at
-    /// startup.
-    package func leaseAttachments() -> [LeaseAttachment] {
+    /// Calls `body` with each key that is attached to a lease, in key order. The lessor needs them
+    /// at startup. `body` must not use the store.
+    package func forEachLeaseAttachment(_ body: (_ key: Bytes, _ lease: Int64) -> Void) {
         reader.state.read { state in
-            var attachments: [LeaseAttachment] = []
-            let all = TreeIndex.Bounds(lower: nil, upper: nil)
-            state.index.visit(all, at: Int64.max) { found in
-                let lease = found.state.lease
-                if lease != 0 {
-                    attachments.append(LeaseAttachment(key: Bytes(found.key), lease: lease))
-                }
+            state.index.visit(TreeIndex.Bounds(lower: nil, upper: nil), at: Int64.max) { found in
+                if case let lease = found.state.lease, lease != 0 { body(Bytes(found.key), lease) }
                 return true
             }
-            return attachments
         }
     }
 }

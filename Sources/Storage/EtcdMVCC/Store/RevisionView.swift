@@ -63,13 +63,10 @@ struct RevisionView {
     /// Returns what the index knows about `key` as of revision `main`, or `nil` if the key did not
     /// exist then.
     func candidate(of key: Bytes, at main: Int64) throws(MVCCError) -> Candidate? {
-        var candidate: Candidate?
-        let isCompacted = reader.state.read { state in
-            candidate = key.withUnsafeBytes { state.index.find($0, at: main) }.map { Candidate($0) }
-            return main < state.compactRevision
+        try reader.state.read { state throws(MVCCError) in
+            try state.checkRead(at: main)
+            return key.withUnsafeBytes { state.index.find($0, at: main) }.map { Candidate($0) }
         }
-        if isCompacted { throw .compacted }
-        return candidate
     }
 
     /// The number of keys in `range` as of `main`. Releases the lock in between, like `collect`.
@@ -77,11 +74,10 @@ struct RevisionView {
         var keys = 0
         var rest = range
         while true {
-            let part: TreeIndex.Count? = reader.state.read { state in
-                if main < state.compactRevision { return nil }
+            let part = try reader.state.read { state throws(MVCCError) in
+                try state.checkRead(at: main)
                 return Self.countedPart(of: rest, at: main, state.index)
             }
-            guard let part else { throw .compacted }
             keys += part.keys
             guard let resume = part.resume else { return keys }
             rest = KeyRange(start: Bytes(resume), end: range.end)
@@ -125,11 +121,10 @@ struct RevisionView {
         var rest = keys
         while rest.limit > 0, !rest.range.isEmpty {
             let before = elements.count
-            let next: Piece? = reader.state.read { state in
-                if keys.main < state.compactRevision { return nil }
+            let next = try reader.state.read { state throws(MVCCError) in
+                try state.checkRead(at: keys.main)
                 return Self.piece(of: rest, state.index, into: &elements, transform)
             }
-            guard let next else { throw .compacted }
             rest.limit -= elements.count - before
             try body(&elements)
             guard let key = next.last else { return }

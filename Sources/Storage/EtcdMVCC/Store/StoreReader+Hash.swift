@@ -42,7 +42,7 @@ extension RevisionView {
         // compaction keeps. A deletion at the compact revision itself is never hashed, because etcd
         // before 3.4.34 and 3.5.16 does not keep it.
         let isCurrent = { reader.compactRevision == compacted }
-        var kept = try collect(.everything, at: main, limit: Int.max) { $0.revision }
+        var kept = try revisions(at: main)
         var equivalent: UInt32?
         if kept.isEmpty, compacted > 0 {
             guard let rest = try left(byCompactionAt: compacted) else { return nil }
@@ -65,7 +65,7 @@ extension RevisionView {
         -> CompactionHash?
     {
         let isCurrent = { reader.compactRevision == main }
-        var kept: [Revision]? = try collect(.everything, at: main, limit: Int.max) { $0.revision }
+        var kept: [Revision]? = try revisions(at: main)
         var equivalent: UInt32?
         // As above, etcd hashes all stored revisions if none is kept. But this compaction keeps
         // deletions at `main`, so that its hash differs from the one above.
@@ -78,6 +78,16 @@ extension RevisionView {
             CompactionHash(
                 hash: $0, revision: main, compactRevision: compacted, equivalent: equivalent)
         }
+    }
+
+    /// Returns the revisions of all keys as of `main`, ascending, in an array that is never copied.
+    private func revisions(at main: Int64) throws(MVCCError) -> [Revision] {
+        var revisions: [Revision] = []
+        revisions.reserveCapacity(try count(.everything, at: main))
+        let keys = KeyQuery(range: .everything, main: main, limit: .max, isDescending: false)
+        try visit(keys, into: &revisions, { $0.revision }) { _ in }
+        revisions.sort()
+        return revisions
     }
 
     private func hasDeletion(at main: Int64) -> Bool {
@@ -94,12 +104,11 @@ extension RevisionView {
     /// false when the scan begins.
     ///
     /// - Parameters:
-    ///   - kept: the revisions up to `compacted` to hash; `nil` for all that are stored.
+    ///   - kept: the revisions to hash among those up to `compacted`, ascending; `nil` for all.
     ///   - isCurrent: false if a compaction may have deleted records that should be hashed.
     private func hash(
         upTo main: Int64, compacted: Int64, kept: [Revision]?, isCurrent: () -> Bool
     ) throws(MVCCError) -> UInt32? {
-        let kept = kept?.filter { $0.main <= compacted }.sorted()
         var wasCurrentAtStart: Bool?
         var position = 0
         var problem: MVCCError?
@@ -135,7 +144,7 @@ extension RevisionView {
     /// The revisions that a compaction at `compacted` keeps; `nil` if another one has begun.
     private func left(byCompactionAt compacted: Int64) throws(MVCCError) -> [Revision]? {
         do throws(MVCCError) {
-            return try collect(.everything, at: compacted, limit: Int.max) { $0.revision }
+            return try revisions(at: compacted)
         } catch {
             if reader.compactRevision != compacted { return nil }
             throw error

@@ -24,6 +24,14 @@ package final class StoreReader: Sendable {
         var index = TreeIndex()
         /// The revision of the last compaction; -1 if the store has never been compacted.
         var compactRevision: Int64 = -1
+        /// Whether the index was freed for that of a received snapshot.
+        var isReleased = false
+
+        /// Throws unless the index can answer a read at the revision `main`.
+        func checkRead(at main: Int64) throws(MVCCError) {
+            if isReleased { throw .unavailable }
+            if main < compactRevision { throw .compacted }
+        }
     }
 
     package let compactionHashes = CompactionHashes()
@@ -60,6 +68,9 @@ package final class StoreReader: Sendable {
 
     /// The number of keys that exist now.
     package var keyCount: Int { state.read { $0.index.keyCount } }
+
+    /// About how much memory the key index takes, with the room to delete all keys.
+    package var indexBytes: Int { state.read { $0.index.memoryBytes } }
 
     /// Returns the number of keys that a range request would visit, as an estimate of its cost. The
     /// result is 2³² if even counting them would take long.
@@ -177,13 +188,21 @@ package final class StoreReader: Sendable {
     }
 
     /// From here on until `install`, a missing record means that the database is being replaced.
-    func startReplacing() { replacing.store(true, ordering: .sequentiallyConsistent) }
+    func startReplacing(releasesIndex: Bool) {
+        replacing.store(true, ordering: .sequentiallyConsistent)
+        guard releasesIndex else { return }
+        state.write { state in
+            state.index = TreeIndex()
+            state.isReleased = true
+        }
+    }
 
     /// Replaces the index and the revisions by those that were read from a database.
     func install(_ index: consuming sending TreeIndex, current: Int64, compact: Int64) {
         var index = Optional(index)
         state.write { state in
             if let index = index.take() { state.index = index }
+            state.isReleased = false
             state.compactRevision = compact
             self.current.store(current, ordering: .sequentiallyConsistent)
             self.compact.store(compact, ordering: .sequentiallyConsistent)

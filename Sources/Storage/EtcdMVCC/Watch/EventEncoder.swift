@@ -1,22 +1,15 @@
 //  Encodes events once for all watchers that receive them.
 
 import EtcdProto
-import Protobuf
 import RuntimeCore
 
 extension StoreEvent {
     /// Returns this event as watchers receive it. `previous` is the encoded KeyValue for its field
     /// `prev_kv`.
     func encoded(previous: StoredBytes? = nil) -> EncodedEvent {
-        guard isDelete else { return EncodedEvent(isDelete: false, kv: record, previous: previous) }
-        // The stored record of a deletion contains only the key; its event also needs the revision.
-        var kv: [UInt8] = []
-        kv.reserveCapacity(
-            ProtobufSize.field(1, count: key.count)
-                + ProtobufSize.field(3, UInt64(bitPattern: modRevision)))
-        kv.appendField(1, key)
-        kv.appendField(3, signed: modRevision)
-        return EncodedEvent(isDelete: true, kv: .heap(Bytes(kv)), previous: previous)
+        EncodedEvent(
+            isDelete: isDelete, kv: record, addedRevision: isDelete ? modRevision : 0,
+            previous: previous)
     }
 
     /// Returns the record that this event has replaced; `nil` for the first put of a key.
@@ -102,7 +95,7 @@ struct RevisionEncoder {
     }
 
     private func admitted(_ events: [EncodedEvent]) -> EncodedEvents? {
-        let bytes = events.reduce(0) { $0 + $1.memoryBytes }
-        return budget.admits(bytes, .events) ? EncodedEvents(events, budget: budget) : nil
+        let list = EventList(events)
+        return budget.admits(list.memoryBytes, .events) ? EncodedEvents(list, budget: budget) : nil
     }
 }

@@ -22,6 +22,33 @@ extension WatchHub {
         for number in batch.reversed() { queue.prepend(reference(to: number)) }
     }
 
+    /// Notifies the synced watchers of the newest revision, if `notify` was not called for it
+    /// because its events were too many for the memory. They are read from the history instead.
+    ///
+    /// The watchers do not wait in the queue, where a compaction could overtake them.
+    package func notifyFromHistory() {
+        guard history.currentRevision > revision else { return }
+        revision = history.currentRevision
+        if watcherCount == slowCount { return }
+        var places: Set<Int32> = []
+        _ = history.events(from: revision, through: revision, maxRevisions: 1) { event in
+            group.forEachPlace(containing: event.key) { places.insert($0) }
+            return true
+        }
+        var batch: [Int32] = []
+        for place in places.sorted() {
+            group.forEachMember(of: place) { number in
+                guard watchers[number].pace == .synced, watchers[number].next <= revision
+                else { return }
+                watchers[number].next = revision
+                setPace(.queued, of: number)
+                batch.append(number)
+            }
+        }
+        var budget = CatchUpBudget(revisions: 1, bytes: .max)
+        if !batch.isEmpty { scan(&batch, &budget) }
+    }
+
     /// Takes watchers from the front of the queue, and returns those that can receive events now.
     /// It cancels a watcher whose next revision is compacted, and suspends one whose outbox is
     /// full.
@@ -241,11 +268,10 @@ private struct CatchUpCollector {
     /// Whether the current response may exceed the memory budget.
     var isExempt = false
     /// The memory of the collected events, and the part of it that `charge` counts.
-    private(set) var memoryBytes = 0
+    var memoryBytes: Int { events.memoryBytes }
     private(set) var chargedBytes = 0
     private var charge: MemoryCharge?
-    private var events: [EncodedEvent] = []
-    private var bytes = 0
+    private var events = EventList()
     private var revisions = 0
     private var firstRevision: Int64 = 0
     private var lastRevision: Int64 = 0
@@ -266,16 +292,15 @@ private struct CatchUpCollector {
         if memoryBytes >= MemoryBudget.smallBytes / 2, settings.budget.isScarce(.events) {
             return true
         }
-        return revisions >= settings.responseRevisionsMax || bytes >= settings.responseBytesMax
+        return revisions >= settings.responseRevisionsMax
+            || events.byteCount >= settings.responseBytesMax
     }
 
     mutating func append(_ event: EncodedEvent, revision: Int64) {
-        if events.isEmpty { firstRevision = revision }
-        if events.isEmpty || revision != lastRevision { revisions += 1 }
+        if events.count == 0 { firstRevision = revision }
+        if events.count == 0 || revision != lastRevision { revisions += 1 }
         lastRevision = revision
         events.append(event)
-        bytes += event.byteCount
-        memoryBytes += event.memoryBytes
     }
 
     mutating func charge(to memory: ClientMemory) {
@@ -284,8 +309,8 @@ private struct CatchUpCollector {
         chargedBytes = memoryBytes
     }
 
-    mutating func take() -> (events: [EncodedEvent], firstRevision: Int64, lastRevision: Int64)? {
-        if events.isEmpty { return nil }
+    mutating func take() -> (events: EventList, firstRevision: Int64, lastRevision: Int64)? {
+        if events.count == 0 { return nil }
         defer { self = CatchUpCollector(options: options, next: next, members: members) }
         return (events, firstRevision, lastRevision)
     }

@@ -7,10 +7,10 @@ package import RuntimeCore
 
 /// The registry of all watchers of a member, which delivers every write to them.
 ///
-/// Use it on the apply thread only. After every write, the owner calls `notify` before any other
-/// change of the store or the hub. After every batch of inputs, and at `wakeAt`, the owner calls
-/// `run`. It then wakes the event loops of the streams in `takeDirty`, whose outboxes (queues of
-/// responses) have new content.
+/// Use it on the apply thread only. After every write, the owner calls `notify` or
+/// `notifyFromHistory` before any other change of the store or the hub. After every batch of
+/// inputs, and at `wakeAt`, the owner calls `run`. It then wakes the event loops of the streams in
+/// `takeDirty`, whose outboxes (queues of responses) have new content.
 ///
 /// A *synced* watcher receives events as they happen. A watcher that starts at an older revision,
 /// or whose stream was too slow, only remembers its next revision. `run` then delivers the history
@@ -435,9 +435,11 @@ package final class WatchHub {
         package var pendingEvents = 0
     }
 
+    var watcherCount: Int { watchers.count - freeWatchers.count }
+
     package var counts: Counts {
         Counts(
-            streams: streamNumbers.count, watchers: watchers.count - freeWatchers.count,
+            streams: streamNumbers.count, watchers: watcherCount,
             slowWatchers: slowCount, eventsSent: eventsSent,
             pendingEvents: streams.reduce(0) { $0 + $1.outbox.pendingEvents })
     }

@@ -119,7 +119,7 @@ struct WatcherGroup: ~Copyable {
         return matches
     }
 
-    private func forEachPlace(containing key: Bytes, _ body: (Int32) -> Void) {
+    func forEachPlace(containing key: Bytes, _ body: (Int32) -> Void) {
         if !singles.isEmpty, let place = place(ofKey: key, hash: Self.hash(key)) { body(place) }
         if !tree.isEmpty { tree.forEach(containing: key, body) }
     }

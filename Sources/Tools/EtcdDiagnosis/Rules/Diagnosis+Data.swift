@@ -10,6 +10,8 @@ extension Diagnosis {
         measured.alarms.map { alarm in
             let member = measured.title(of: alarm.memberID)
             switch alarm.alarm {
+            case .nospace where lacksMemory(alarm.memberID, measured):
+                return memoryAlarm(of: alarm.memberID, measured)
             case .nospace:
                 return Finding(
                     .problem, "no-space",

@@ -31,7 +31,7 @@ struct HTTP1BodyTests {
                 try client.received()
                     == "HTTP/1.1 413 Request Entity Too Large\r\n"
                     + "Content-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
-                    + "413 Request Entity Too Large")
+                    + "413 Request Entity Too Large: the limit is 4 bytes")
             #expect(!client.isOpen)
             #expect(client.script.seen.isEmpty)
         }

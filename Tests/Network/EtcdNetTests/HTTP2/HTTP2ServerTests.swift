@@ -184,7 +184,7 @@ struct HTTP2ServerTests {
             HTTP2Wire.request("PUT", "/limit", stream: 1, ends: false)
                 + HTTP2Wire.data("12345", stream: 1, ends: false))
         let sent = try responses(client)
-        #expect(body(sent, 1) == "413 Request Entity Too Large")
+        #expect(body(sent, 1) == "413 Request Entity Too Large: the limit is 4 bytes")
         #expect(sent.last == HTTP2Wire.Frame(type: 3, flags: 0, stream: 1, payload: [0, 0, 0, 0]))
         #expect(client.script.seen.isEmpty)
     }

@@ -26,7 +26,9 @@ final class RunningMember {
     private let clock = ManualClock()
     private let mailboxes = RoleMailboxes()
     let router: RoleRouter
-    private let replies = RecordingReplyPort()
+    let replies = RecordingReplyPort()
+    let events = RecordingPort<ReplicaEvent>()
+    var onConsensusOutput: (ConsensusOutput) -> Void = { _ in }
     private var consensus: ConsensusRole
     private var apply: ApplyRole
     private var log: WALRole
@@ -36,27 +38,30 @@ final class RunningMember {
     /// - Parameter seconds: the time of the start.
     init(
         on disk: SimulatedDisk, at seconds: UInt64 = 0, snapshotCount: UInt64 = 100_000,
-        scrubMilliseconds: UInt64 = 0
+        scrubMilliseconds: UInt64 = 0, memory: MemoryShares = .unlimited
     ) throws {
         self.disk = disk
         clock.advance(milliseconds: seconds * 1_000)
-        let (directory, v2State) = (Self.directory, V2State())
+        let (directory, v2State) = (Self.directory, V2State(memory: memory))
         let opened =
             try Bootstrap.hasWAL(directory, in: disk)
-            ? Bootstrap.open(directory, in: disk, segmentBytes: Self.segmentBytes)
+            ? Bootstrap.open(
+                directory, in: disk, keeping: .forStart(memory), segmentBytes: Self.segmentBytes)
             : Bootstrap.create(
                 directory, in: disk, localID: 1, clusterID: 7, initialMembers: [Self.local],
                 segmentBytes: Self.segmentBytes)
         let cluster = try Bootstrap.restoreState(of: opened, into: v2State)
-        var settings = V3State.Settings()
+        var settings = V3State.Settings(memory: memory)
         settings.scrubMilliseconds = scrubMilliseconds
         v3 = try Bootstrap.openV3State(
             directory, in: disk, snapshot: opened.snapshotMetadata, committed: opened.committed,
             cluster: cluster, settings: settings, random: RandomSource(seed: 1))
+        var configuration = ReplicaConfiguration(
+            name: "a", clientURLs: [], snapshotCount: snapshotCount,
+            snapshotDirectory: directory.snapshots)
+        configuration.memory = memory
         replica = Replica(
-            configuration: ReplicaConfiguration(
-                name: "a", clientURLs: [], snapshotCount: snapshotCount,
-                snapshotDirectory: directory.snapshots),
+            configuration: configuration,
             localID: 1, clusterID: opened.clusterID, snapshot: opened.snapshotMetadata,
             v2State: v2State, v3: v3.views, cluster: cluster, clock: clock, logger: .silent)
         consensus = replica.makeConsensusRole(
@@ -67,7 +72,7 @@ final class RunningMember {
             listeners: RoleRouter.Listeners(
                 send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
                 walReads: ImmediatePool(), files: disk,
-                peers: { _ in }, event: { _ in }))
+                peers: { _ in }, event: { [events] in _ = events.post($0) }))
         log = replica.makeWALRole(
             wal: opened.wal, snapshotter: opened.snapshotter, onWritten: router.releaseReplies)
         handler = RequestHandler(
@@ -82,7 +87,9 @@ final class RunningMember {
         for step in 0...milliseconds / 100 {
             if step > 0 { clock.advance(milliseconds: 100) }
             repeat {
-                router.route(Self.run(&consensus, mailboxes.consensus, clock))
+                let outputs = Self.run(&consensus, mailboxes.consensus, clock)
+                outputs.forEach(onConsensusOutput)
+                router.route(outputs)
                 router.route(Self.run(&apply, mailboxes.apply, clock))
                 router.route(Self.run(&log, mailboxes.log, clock))
             } while !(mailboxes.consensus.isEmpty && mailboxes.apply.isEmpty

@@ -57,7 +57,7 @@ final class ConsensusBench {
                 localID: 1, tickMilliseconds: 100, electionTicks: 10, advancesFirstElection: false,
                 preVote: false, firstReadContext: 0, catchUpEntries: catchUpEntries,
                 leaderPriority: priority, changesLeaderProactively: isProactive,
-                memoryBytes: memoryBytes), sensors: sensors,
+                memory: MemoryShares(memoryBytes: memoryBytes)), sensors: sensors,
             node: node, confState: confState, status: status, metrics: ReplicaMetrics(),
             logger: log.logger, now: now.monotonic)
     }
