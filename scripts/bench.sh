@@ -5,7 +5,7 @@
 #        scripts/bench.sh store                            three members of ours with 10 GB each
 #        scripts/bench.sh cold                             a database larger than the memory
 #        scripts/bench.sh fleet                            30 000 clients, and their reconnect storms
-#        scripts/bench.sh overload [ROW]...                many clients on members with 512 MiB each
+#        scripts/bench.sh overload [ROW]...                many clients or much data, on members with 512 MiB
 #        scripts/bench.sh catchup [ROW]...                 a member catches up over a slow link
 #        scripts/bench.sh v2 [throughput|pauses|ROW]...    the v2 API, beside Debian's etcd 3.4
 #        scripts/bench.sh archive                          puts with an archive, and its replay

@@ -31,7 +31,7 @@ class Servers:
         self.place = stack.enter_context(v3load.workspace())
 
     def _bootstrap(self, members):
-        cluster = harness.Cluster(size=0)
+        cluster = self.cluster = harness.Cluster(size=0)
         self.members = cluster.members = [self._confine(member) for member in members]
         for member in members:
             member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in members)
@@ -39,7 +39,7 @@ class Servers:
 
     def _confine(self, server):
         if self.limits_memory:
-            group = self.stack.enter_context(MemoryGroup(server.name))
+            group = self.stack.enter_context(MemoryGroup(server.name, len(self.groups)))
             server.wrapper = group.wrapper
             self.groups.append(group)
         self.servers.append(server)

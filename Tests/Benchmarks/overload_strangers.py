@@ -64,6 +64,8 @@ class Streams:
         self.body_bytes_max = max(len(body) for _, body in requests)
         self.frames = wire.Splitter(lambda start: (9, int.from_bytes(start[:3])))
         self.window, self.allowed, self.open = wire.DEFAULT_WINDOW_BYTES, 0, set()
+        # The streams on which a body has arrived. The response to a failed gRPC call has none.
+        self.answered = set()
         self.payload = b""
         self.queued = [v3_wire.PREFACE, v3_wire.settings(window=wire.WINDOW_BYTES),
                        v3_wire.window(0, v3_wire.WIDE_WINDOW - wire.DEFAULT_WINDOW_BYTES)]
@@ -95,6 +97,8 @@ class Streams:
                 self.payload += piece
             if not is_last:
                 continue
+            if kind == DATA and piece:
+                self.answered.add(stream)
             if kind == RESET or kind in (DATA, HEADERS) and flags & END_STREAM:
                 self.open.discard(stream)
             elif kind == WINDOW and not stream:

@@ -1,6 +1,6 @@
 """Checks that no load of clients kills a member with limited memory, ours beside etcd. overload_rows.py has
-the loads, and overload_floods.py those that must not cause an election. The arguments are names or
-patterns of rows. Started by scripts/bench.sh overload."""
+the loads, overload_floods.py those that must not cause an election, and overload_stored.py those that
+fill the members. The arguments are names or patterns of rows. Started by scripts/bench.sh overload."""
 
 import asyncio
 import collections
@@ -16,14 +16,15 @@ import time
 
 import overload_floods
 import overload_rows
+import overload_stored
 import v3load
-from cgroup import MEMORY_MIB
+from cgroup import LIMITS_MIB, MEMORY_MIB
 from overload_bystander import bystander
 from overload_scene import SCALE, Scene
 from overload_wire import Failure, Throttle
 from v3load import harness, v3_reference
 
-ROWS = overload_rows.ROWS | overload_floods.ROWS
+ROWS = overload_rows.ROWS | overload_floods.ROWS | overload_stored.ROWS
 DEADLINE_SECONDS = float(os.environ.get("BENCH_DEADLINE", "60"))
 TICK_SECONDS = 0.2
 # How long a load continues after a server has ended, because more may follow.
@@ -175,11 +176,12 @@ def main(patterns):
     # SIGTERM must also delete the control groups and the data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     sys.stdout.reconfigure(line_buffering=True)
-    limit = f"{MEMORY_MIB} MiB" if MEMORY_MIB else "none"
+    limit = f"{'/'.join(map(str, LIMITS_MIB))} MiB" if MEMORY_MIB else "none"
     print(f"etcd {v3load.etcd_version()}; memory limit: {limit}")
     failures = []
     tables = [(overload_rows.ROWS, HEADING, measure),
-              (overload_floods.ROWS, overload_floods.HEADING, overload_floods.measure)]
+              (overload_floods.ROWS, overload_floods.HEADING, overload_floods.measure),
+              (overload_stored.ROWS, overload_stored.HEADING, overload_stored.measure)]
     for rows, heading, measure_row in tables:
         if names := [name for name in chosen if name in rows]:
             print(heading)
