@@ -121,6 +121,8 @@ extension Backend {
         statistics.defragmentations += 1
     }
 
+    package var isDefragmenting: Bool { job != nil }
+
     /// Cancels the current defragmentation, if any. A running job ends soon after.
     package func abandonDefragment() {
         job?.abandon()

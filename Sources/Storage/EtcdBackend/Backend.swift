@@ -309,8 +309,11 @@ package final class Backend {
 
     private var holdsTooMuch: Bool { pendingMemoryBytes >= settings.batchBytesMax }
 
-    /// Returns the last committed state as a file image.
-    package func committedSnapshot() -> BackendSnapshot { BackendSnapshot(view.snapshot) }
+    /// Returns the last committed state as a file image. No flush may have followed that commit.
+    package func committedSnapshot() -> BackendSnapshot {
+        precondition(!isFlushed)
+        return BackendSnapshot(view.snapshot)
+    }
 
     private func writeGeneration(
         _ end: (WriteTransaction, (CommitPart) -> Void) throws(BoltError) -> PendingSync?

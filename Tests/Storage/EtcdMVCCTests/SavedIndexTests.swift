@@ -65,7 +65,7 @@ struct SavedIndexTests {
         var crc: UInt32 = 0
         _ = block.finish(&crc)
         // A new layout needs a new mark; otherwise a startup would misread older files.
-        #expect("\(IndexFile.mark.text) \(crc)" == "etcdidx2 4112389076")
+        #expect("\(IndexFile.mark.text) \(crc)" == "etcdidx3 4112389076")
     }
 
     @Test("a block with a valid checksum and a wrong length is rejected")

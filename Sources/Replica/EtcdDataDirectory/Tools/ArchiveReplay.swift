@@ -30,7 +30,6 @@ package final class ArchiveReplay {
 
     /// The memory of uncommitted writes at which the database is committed.
     private static let commitBytes = 8 << 20
-    private static let bytesPerWrite = 128
 
     package let v3: V3State
     package let v2State = V2State()
@@ -122,8 +121,9 @@ package final class ArchiveReplay {
     }
 
     private func commitIfFull() throws {
-        let bytes = v3.backend.pendingBytes + Self.bytesPerWrite * v3.backend.pendingOperations
-        if bytes >= Self.commitBytes { try v3.commit() }
+        if v3.backend.isFlushed || v3.backend.pendingMemoryBytes >= Self.commitBytes {
+            try v3.commit()
+        }
     }
 }
 

@@ -103,6 +103,7 @@ struct DatabaseCommits {
             backend.pendingBytes > v3State.settings.backlogBytesMax
                 || backend.pendingMemoryBytes > v3State.store.reader.budget.evictionBytes
         else { return nil }
-        return "the disk of the database is full, and \(backend.pendingBytes) bytes wait for it"
+        return
+            "the disk of the database is full, and \(backend.pendingMemoryBytes) bytes wait for it"
     }
 }

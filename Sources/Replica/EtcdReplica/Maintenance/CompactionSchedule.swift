@@ -46,8 +46,10 @@ struct CompactionSchedule {
     ///
     /// Each step is committed separately, to keep commits small: every deletion may change another
     /// page, the file needs space for all pages of a commit, and the roles wait for the commit.
+    ///
+    /// No step runs during a defragmentation, which would have to keep all deletions in memory.
     mutating func run(_ now: Instant, _ outputs: inout [ApplyOutput]) {
-        guard v3State.store.hasCompaction, !isHashing else {
+        guard v3State.store.hasCompaction, !isHashing, !v3State.backend.isDefragmenting else {
             nextStep = nil
             return
         }

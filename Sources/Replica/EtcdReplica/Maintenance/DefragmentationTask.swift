@@ -60,9 +60,8 @@ struct DefragmentationTask {
         began = nil
         let result: Result<V3Result, ServerError>
         let before = v3State.views.backend.sizeBytes
-        // If this commit fails, the defragmentation reports that it is missing.
-        if v3State.backend.isFlushed, mayCommit { try? v3State.commit() }
         do throws(BackendError) {
+            if v3State.backend.isFlushed, mayCommit { try v3State.commit() }
             try v3State.backend.finishDefragment(job)
             logger.info(
                 "finished defragmenting directory",
@@ -73,6 +72,7 @@ struct DefragmentationTask {
                 ])
             result = .success(.defragment(DefragmentResponse()))
         } catch {
+            v3State.backend.abandonDefragment()
             logger.error("defragmentation failed", metadata: ["error": "\(error)"])
             result = .failure(.other("\(error)"))
         }

@@ -228,15 +228,16 @@ package struct WALRole: Role {
     /// Saves a snapshot file, and then its record in the WAL. The order matters, because the record
     /// promises that the file exists (Ordering.md, *snapshot order*).
     private func save(_ snapshot: Snapshot) throws(WALError) {
-        guard snapshot.data.count <= Snapshotter.partBytes else {
-            try snapshotter.save(snapshot)
-            return try record(snapshot.metadata)
-        }
         let start = clock.monotonic()
-        let file = Snapshotter.encode(snapshot)
+        // A large snapshot is encoded while it is written, which saves a copy.
+        let file = snapshot.data.count <= Snapshotter.partBytes ? Snapshotter.encode(snapshot) : nil
         let encoded = clock.monotonic()
         metrics.snapshotEncoding.observe(nanoseconds: encoded.nanoseconds(since: start))
-        try snapshotter.save(file, of: snapshot.metadata)
+        if let file {
+            try snapshotter.save(file, of: snapshot.metadata)
+        } else {
+            try snapshotter.save(snapshot)
+        }
         metrics.snapshotSync.observe(
             nanoseconds: clock.monotonic().nanoseconds(since: encoded))
         try record(snapshot.metadata)

@@ -12,7 +12,7 @@ struct IndexFileError: Error, CustomStringConvertible {
 /// keys. Each part has a checksum that also covers all earlier parts, so that a missing part is
 /// detected.
 enum IndexFile {
-    static let mark = Bytes("etcdidx2")
+    static let mark = Bytes("etcdidx3")
     static let headerBytes = 16
     /// The size of the length and the checksum that precede each block. The end mark has the length
     /// 0.

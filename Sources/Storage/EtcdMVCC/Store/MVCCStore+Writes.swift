@@ -46,9 +46,8 @@ extension MVCCStore {
         throws(MVCCError) -> Int
     {
         var write = startWrite(leases, 0)
-        keys.sort()
-        // Each key is freed as soon as it is deleted.
-        keys.reverse()
+        // The keys are taken from the end, so that each is freed as soon as it is deleted.
+        keys.sort(by: >)
         while let key = keys.popLast() { _ = write.delete(.single(key)) }
         try finish(&write)
         return write.changes

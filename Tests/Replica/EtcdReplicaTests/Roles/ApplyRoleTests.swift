@@ -1,6 +1,7 @@
 //  Inputs and outputs of the apply role.
 
 import EtcdBackend
+import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import EtcdV2Store
@@ -188,6 +189,33 @@ struct ApplyRoleTests {
         #expect(fixture.replyPort.replies.map(\.token) == [1, 2])
         #expect(fixture.replyPort.replies.allSatisfy(isStopped))
         #expect(fixture.v3.backend.statistics.commits == commits + 1)
+    }
+
+    @Test("a compaction waits for a defragmentation, which must keep all writes in memory")
+    func compactionDuringDefragmentation() {
+        let fixture = ReplicaFixture()
+        var role = fixture.replica.makeApplyRole(v3: fixture.v3)
+        var milliseconds: UInt64 = 0
+        func work(_ jobs: [ApplyOutput]) {
+            var outputs = jobs
+            for _ in 0..<20 {
+                var inputs: [ApplyInput] = []
+                for case .background(let job) in outputs { inputs.append(job()) }
+                for case .syncDatabase(let sync) in outputs {
+                    sync.run()
+                    inputs.append(.databaseSynced(sync))
+                }
+                milliseconds += 100
+                outputs = run(&role, inputs, afterMilliseconds: milliseconds)
+            }
+        }
+        let copying = run(&role, [.defragment(fixture.address(1))])
+        let compaction = Entry.v3(.compaction(CompactionRequest(revision: 3)), at: 3)
+        work(run(&role, [.entries([.put(bytes: 1, at: 1), .put(bytes: 1, at: 2), compaction])]))
+        #expect(fixture.v3.store.hasCompaction)
+        work(copying)
+        #expect(!fixture.v3.store.hasCompaction)
+        #expect(fixture.v3.backend.statistics.defragmentations == 1)
     }
 
     /// Requests of clients that need the database.

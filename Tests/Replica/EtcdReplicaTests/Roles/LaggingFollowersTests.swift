@@ -23,7 +23,7 @@ private final class LagBench {
     private var (match, sent) = (LogIndex(5), LogIndex(5))
 
     /// - Parameter returns: whether member 3 has been unreachable.
-    init(catchUpEntries: UInt64? = nil, returns: Bool = true, memoryBytes: Int = 15) {
+    init(catchUpEntries: UInt64? = nil, returns: Bool = true, memoryBytes: Int = 64) {
         bench = ConsensusBench(catchUpEntries: catchUpEntries, memoryBytes: memoryBytes)
         bench.lead()
         while bench.lastIndex < 20 {
@@ -106,12 +106,13 @@ struct LaggingFollowersTests {
 
     @Test("a follower that returns, or that loses much ground, may get a smaller snapshot")
     func margins() {
-        let memoryBytes = 64 << 20
-        for (returns, margin) in [(true, Limits.logCacheBytes), (false, memoryBytes / 16)] {
+        let memoryBytes = 128 << 20
+        let inflight = MemoryShares(memoryBytes: memoryBytes).inflightBytes
+        for (returns, margin) in [(true, Limits.logCacheBytes), (false, inflight)] {
             let late = LagBench(catchUpEntries: nil, returns: returns, memoryBytes: memoryBytes)
             #expect(late.limits == [[1, margin]])
             late.read()
-            #expect(late.limits == [[3, memoryBytes / 16]])
+            #expect(late.limits == [[3, inflight]])
             late.refuse(.snapshotIsSmaller)
             #expect(late.snapshotsWanted == 1)
         }
@@ -245,7 +246,7 @@ struct LaggingFollowersTests {
 
     @Test("a follower with a full backlog tells each new leader where its Raft log ends")
     func respondsToProbe() {
-        let bench = ConsensusBench(memoryBytes: 8)
+        let bench = ConsensusBench(memoryBytes: 64)
         bench.isApplying = false
         let entries = [Entry(term: 2, index: 2)]
         bench.receive(
