@@ -86,7 +86,14 @@ extension WAL {
             while let record = try reader.next() {
                 do {
                     switch record.kind {
-                    case .snapshot: snapshots.append(try WALSnapshot(decoding: record.data))
+                    case .snapshot:
+                        let snapshot = try WALSnapshot(decoding: record.data)
+                        // If a later segment begins before the snapshot's end, a crash has kept
+                        // the member from adopting it, and a start would not find this record.
+                        let later = names[(first + reader.segment + 1)...]
+                        if later.allSatisfy({ $0.firstIndex > snapshot.index }) {
+                            snapshots.append(snapshot)
+                        }
                     case .state: commit = try HardState(decoding: record.data).commit
                     case .metadata, .entry, .crc: break
                     }

@@ -99,6 +99,22 @@ import Testing
         #expect(try fixture.validSnapshots() == [WALSnapshot(index: 0, term: 0), noted])
     }
 
+    /// A power failure follows the record of a received snapshot, and the member then catches up by
+    /// entries. Their commit index must not offer a snapshot at which the WAL cannot be opened.
+    @Test func aSnapshotThatWasNeverAdoptedIsNotValid() throws {
+        let fixture = WALFixture(segmentBytes: 1_000)
+        let first = try fixture.create()
+        try first.saveSnapshot(WALSnapshot(index: 30, term: 1))
+        first.close()
+        let (wal, _) = try fixture.open()
+        for number in 1...40 as ClosedRange<UInt64> {
+            try wal.append(
+                entries: [entry(number, bytes: 90)], hardState: state(1, commit: number),
+                mustSync: true)
+        }
+        #expect(try fixture.validSnapshots().map(\.index) == [0])
+    }
+
     @Test func aRaisedCommitMakesASnapshotValid() throws {
         let fixture = WALFixture()
         let wal = try fixture.create()
