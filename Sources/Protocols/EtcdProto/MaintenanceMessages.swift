@@ -37,7 +37,7 @@ package struct AlarmRequest: ProtobufMessage {
         visitor.field(1, "action", &action)
         visitor.field(2, "memberID", &memberID)
         visitor.field(3, "alarm", &alarm)
-        visitor.field(1_001, "lacks_memory", &lacksMemory)
+        visitor.field(1001, "lacks_memory", &lacksMemory)
     }
 }
 

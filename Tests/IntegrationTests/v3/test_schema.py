@@ -54,6 +54,8 @@ OURS_ONLY = [
     "etcdswift.LeaseTimes", "etcdswift.LeaseTimes.Remaining", "etcdswift.LeaseTimesRequest", "etcdswift.RenewalBatch",
     "etcdswift.RevisionTime", "etcdswift.RevisionTimes", "ArchiveSegment", "V2KeysEntry", "V2KeysHeader",
     "V2Change", "SavedV2Keys",
+    # Only our own Raft entries have this field, and etcd skips it.
+    "etcdserverpb.AlarmRequest 1001 lacks_memory",
     # These read or carry the messages of other types.
     "EntryPayload", "MessageReader", "bytes"]
 ETCD_ONLY = [
