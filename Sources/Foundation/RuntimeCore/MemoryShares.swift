@@ -30,7 +30,7 @@ package struct MemoryShares: Sendable, Hashable {
         unit = (memoryBytes - program) / Self.unitCount
         let raftLog = logCacheBytes + unappliedBytes + Self.laggingFollowers * inflightBytes
         // A commit copies the write buffer.
-        let work = 2 * writeBufferBytes + maintenanceBytes + v2HistoryBytes
+        let work = 2 * writeBufferBytes + maintenanceBytes + permissionCacheBytes + v2HistoryBytes
         for stored in [0, storedBytes] {
             let clients = (Self.budgetsBeforeEviction + 1) * clientBudget(beside: stored)
             precondition(
@@ -83,7 +83,10 @@ package struct MemoryShares: Sendable, Hashable {
     package var writeBufferBytes: Int { min(Limits.writeBufferBytesMax, unit) }
 
     /// The list of revisions in one round of a compaction, or one transaction of a defragmentation.
-    package var maintenanceBytes: Int { unit }
+    package var maintenanceBytes: Int { unit / 2 }
+
+    /// The merged permissions of the users that have sent requests.
+    package var permissionCacheBytes: Int { unit / 2 }
 
     /// The events for v2 watchers that start in the past, which keep overwritten values in memory.
     package var v2HistoryBytes: Int { min(Limits.v2HistoryBytesMax, unit) }

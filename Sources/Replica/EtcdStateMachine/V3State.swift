@@ -205,7 +205,8 @@ package final class V3State {
                 minimumTTLSeconds: settings.minimumLeaseSeconds,
                 checkpoints: settings.checkpointsLeases))
         alarms = Alarms()
-        auth = AuthStore(bcryptCost: settings.bcryptCost, tokens: settings.tokens)
+        auth = AuthStore(
+            bcryptCost: settings.bcryptCost, tokens: settings.tokens, memory: settings.memory)
         attachments = LessorAttachments(lessor: lessor)
         hub = WatchHub(
             history: store.reader,

@@ -20,7 +20,7 @@ extension AuthStore {
             guard root.holds(AuthStore.root) else { throw .rootRoleNotExist }
             backend.put(AuthStore.settings, key: AuthStore.enabledKey, value: Bytes([1]))
             state.isEnabled = true
-            state.permissions = [:]
+            state.permissions = MergedPermissions()
             publish(state)
         }
     }
@@ -301,7 +301,7 @@ extension AuthStore {
 
     private func incrementRevision(_ state: inout State, _ backend: Backend) {
         state.revision += 1
-        state.permissions = [:]
+        state.permissions = MergedPermissions()
         AuthStore.write(revision: state.revision, to: backend)
         publish(state)
     }
@@ -319,8 +319,8 @@ extension User {
 }
 
 extension AuthRole {
-    /// About how much memory the role takes, with its permissions in merged form.
-    var memoryBytes: Int { 320 + 320 * keyPermission.count + 2 * encodedSize }
+    /// About how much memory the role takes. Each change encodes it anew, and copies that twice.
+    var memoryBytes: Int { 320 + 320 * keyPermission.count + 4 * encodedSize }
 }
 
 extension String {

@@ -57,7 +57,7 @@ package final class AuthStore: Sendable {
         var memoryBytes = 0
         /// The merged permissions of each user. They are computed on first use, and cleared by
         /// every change of users or roles.
-        var permissions: [Bytes: RangePermissions] = [:]
+        var permissions = MergedPermissions()
         var tokens = SimpleTokens()
         /// Tokens from an auth revision below `loginsValidFrom` are revoked for all users.
         /// `loginsOfUserValidFrom` holds the same kind of limit for individual users. The database
@@ -77,12 +77,11 @@ package final class AuthStore: Sendable {
             return user.holds(AuthStore.root) ? .everything : permissions[name].map { .keys($0) }
         }
 
-        mutating func grant(to info: AuthInfo) -> Grant {
+        mutating func grant(to info: AuthInfo, cachedBytesMax: Int) -> Grant {
             if let known = knownGrant(to: info) { return known }
             let name = Bytes(info.username)
-            let merged = RangePermissions(users[name]?.roles.compactMap { roles[Bytes($0)] } ?? [])
-            permissions[name] = merged
-            return .keys(merged)
+            let held = users[name]?.roles.compactMap { roles[Bytes($0)] } ?? []
+            return .keys(permissions.merge(held, of: name, bytesMax: cachedBytesMax))
         }
     }
 
@@ -99,9 +98,14 @@ package final class AuthStore: Sendable {
     private let publishedEnabled = Atomic<Bool>(false)
     private let publishedRevision = Atomic<UInt64>(0)
     let bcryptCost: Int
+    private let cachedBytesMax: Int
     package let tokens: TokenKind
 
-    package init(bcryptCost: Int = 10, tokens: TokenKind = .simple(seconds: 300)) {
+    package init(
+        bcryptCost: Int = 10, tokens: TokenKind = .simple(seconds: 300),
+        memory: MemoryShares = .unlimited
+    ) {
+        cachedBytesMax = memory.permissionCacheBytes
         self.bcryptCost = bcryptCost
         self.tokens = tokens
     }
@@ -196,7 +200,9 @@ package final class AuthStore: Sendable {
     package func rejection(_ info: AuthInfo, _ access: KeyAccess, _ key: Bytes, _ end: Bytes)
         -> AuthError?
     {
-        switch state.read({ $0.knownGrant(to: info) }) ?? state.write({ $0.grant(to: info) }) {
+        switch state.read({ $0.knownGrant(to: info) })
+            ?? state.write({ $0.grant(to: info, cachedBytesMax: cachedBytesMax) })
+        {
         case .everything: return nil
         case .nothing(let error): return error
         case .keys(let granted):

@@ -80,3 +80,22 @@ struct RangePermissions: Sendable {
         writing = KeyCoverage(ranges(.write))
     }
 }
+
+/// A cache of the permissions of users. Each user has a copy of its roles here, so many users with
+/// one large role would need far more memory than is stored.
+struct MergedPermissions {
+    private var byUser: [Bytes: RangePermissions] = [:]
+    private var bytes = 0
+
+    subscript(user: Bytes) -> RangePermissions? { byUser[user] }
+
+    /// Merges the roles of a user, and keeps the result. Drops all others if the cache is full.
+    mutating func merge(_ roles: [AuthRole], of user: Bytes, bytesMax: Int) -> RangePermissions {
+        let size = roles.reduce(0) { $0 + $1.memoryBytes } / 2
+        if bytes + size > bytesMax { self = MergedPermissions() }
+        let merged = RangePermissions(roles)
+        byUser[user] = merged
+        bytes += size
+        return merged
+    }
+}

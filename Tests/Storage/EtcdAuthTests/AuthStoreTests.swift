@@ -1,12 +1,13 @@
 //  Users, roles and permissions: the rules of Protocol/grpc-v3.md 11.
 
-import EtcdAuth
 import EtcdBackend
 import EtcdProto
 import RuntimeCore
 import RuntimePosix
 import TestSupport
 import Testing
+
+@testable import EtcdAuth
 
 /// An auth store over its own database.
 private final class Fixture {
@@ -432,5 +433,24 @@ struct AuthStoreTests {
             try fixture.auth.grantPermission(
                 AuthRoleGrantPermissionRequest(name: "r"), in: backend)
         }
+    }
+}
+
+@Suite("Merged permissions", .oneAtATime)
+struct MergedPermissionsTests {
+    @Test("many users with one large role stay within the cache's size")
+    func bounded() {
+        var role = AuthRole()
+        role.keyPermission = (0..<100).map {
+            Permission(permType: .read, key: Bytes("key\($0)"), rangeEnd: .empty)
+        }
+        var cache = MergedPermissions()
+        let users = (0..<100).map { Bytes("user\($0)") }
+        for user in users {
+            #expect(
+                cache.merge([role], of: user, bytesMax: 100_000).reading.covers(
+                    Bytes("key7"), .empty))
+        }
+        #expect((1...6).contains(users.count { cache[$0] != nil }))
     }
 }

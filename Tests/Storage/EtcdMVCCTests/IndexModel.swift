@@ -141,6 +141,8 @@ struct IndexRun: ~Copyable {
 
     mutating func checkEverything() {
         #expect(index.problems() == [])
+        #expect(index.treeBytes == TreeIndex.bytes(below: index.root))
+        #expect(index.fullLeaves == TreeIndex.fullLeaves(below: index.root))
         for main in Set([compacted, current, (compacted + current) / 2]) {
             check(.everything, at: main)
         }

@@ -108,10 +108,13 @@ struct LargeWriteTests {
 
     @Test(
         "the count of the keys has the room for their delete, and a compaction at it frees all",
-        arguments: [8, 48, 1_000])
+        arguments: [8, 48, 100, 300, 1_000])
     func indexBytes(keyBytes: Int) throws {
         try fill(2_000, keyBytes: keyBytes)
         let full = fixture.reader.indexBytes
+        fixture.reader.state.read {
+            #expect($0.index.fullLeaves == TreeIndex.fullLeaves(below: $0.index.root))
+        }
         #expect(full > 2_000 * (keyBytes > 512 ? keyBytes : 80))
         try deleteAll()
         #expect(fixture.reader.indexBytes <= full + full / 20)
@@ -127,6 +130,22 @@ struct LargeWriteTests {
         try fixture.put(Self.key(5, bytes: keyBytes))
         try fixture.compact(fixture.reader.currentRevision)
         #expect(fixture.records == ["2003.0"])
+    }
+
+    @Test("the memory of a sort counts against the budget")
+    func sorting() throws {
+        try fill()
+        var sorted = RangeRequest(key: Bytes("k"), rangeEnd: Bytes("l"))
+        sorted.sortTarget = .value
+        sorted.sortOrder = .descend
+        sorted.limit = 4_000
+        let view = fixture.reader.currentView()
+        let budget = ResponseBudget(ofRead: .max, MemoryBudget(limit: 200_000))
+        #expect(throws: MVCCError.responseTooLarge(bytesMax: 200_000)) {
+            try view.range(sorted, budget)
+        }
+        sorted.limit = 10
+        #expect(try view.range(sorted, budget).count == Self.count)
     }
 
     @Test("reads fail while the index has made room for that of a snapshot")

@@ -1,6 +1,7 @@
 //  The errors of a replica. The API handlers map them to their wire formats.
 
 package import EtcdAuth
+import RuntimeCore
 
 /// An error that a replica reports to a client. The texts are identical to etcd's, because clients
 /// match them (Protocol/http-v2.md, Protocol/grpc-v3.md 12).
@@ -112,6 +113,7 @@ package enum ServerError: Error, Sendable, Hashable {
         case .databaseSpaceExceeded: "etcdserver: mvcc: database space exceeded"
         case .responseTooLarge(let bytesMax):
             "grpc: trying to send message larger than max (\(bytesMax + 1) vs. \(bytesMax))"
+                + (bytesMax < Limits.maxResponseBytes ? "; the server lacks the memory for it" : "")
         case .leaseNotFound: "etcdserver: requested lease not found"
         case .leaseExists: "etcdserver: lease already exists"
         case .leaseTTLTooLarge: "etcdserver: too large lease TTL"

@@ -14,6 +14,8 @@ import RuntimeCore
 struct IndexLeaf {
     /// The maximum length of the stored prefix, even if the keys have more in common.
     static let prefixBytesMax = 248
+    /// The space that remains for changes when a leaf is rewritten.
+    private static let slackBytes = IndexNode.capacity / 16
     private static let lengthBits: UInt16 = 10
     /// The value of the length field that marks an external key.
     private static let external = 1 << Int(lengthBits) - 1
@@ -170,6 +172,13 @@ struct IndexLeaf {
         return true
     }
 
+    /// Whether the leaf may split if all its keys are deleted. A tombstone's entry is up to ten
+    /// bytes longer: it has a sub revision and the number of a `KeyIndex`.
+    var lacksRoomForDeletions: Bool {
+        let live = node.summary.live
+        return live > 0 && node.freeBytes < 10 * live + Self.slackBytes
+    }
+
     // MARK: inserting
 
     /// Inserts a key. Returns false, and changes nothing, if the leaf should be split instead.
@@ -184,7 +193,7 @@ struct IndexLeaf {
         let stateBytes = state.packedBytes
         let size = 2 + Self.storedKeyBytes(suffixLength) + stateBytes
         if comparePrefix(key) != 0 || node.gapBytes < size + IndexNode.slotBytes {
-            let slack = isAscending || node.count < 8 ? 0 : IndexNode.capacity / 16
+            let slack = isAscending || node.count < 8 ? 0 : Self.slackBytes
             guard makeRoom(for: key, stateBytes: stateBytes, slack: slack) else { return false }
             if !isExternal { suffixLength = key.count - node.prefixLength }
         }

@@ -48,8 +48,10 @@ extension TreeIndex {
         if node.isLeaf {
             let leaf = IndexLeaf(node)
             let first = lower.map { leaf.search($0).slot } ?? 0
+            fullLeaves -= Self.fullLeaves(below: node)
             let next = compactLeaf(leaf, from: first, at: main, until: most, into: &removed)
             updateSummary(of: node, maxMain: 0)
+            fullLeaves += Self.fullLeaves(below: node)
             return .upTo(next)
         }
         let first = lower.map { node.childSlot(for: $0) } ?? 0
@@ -133,8 +135,10 @@ extension TreeIndex {
         let left = branch.child(slot)
         let right = branch.child(slot + 1)
         if left.isLeaf {
+            let before = Self.fullLeaves(below: left) + Self.fullLeaves(below: right)
             guard IndexLeaf(left).join(IndexLeaf(right)) else { return false }
             left.summary = IndexLeaf(left).computeSummary()
+            fullLeaves += Self.fullLeaves(below: left) - before
         } else {
             guard join(left, right, separator: branch.key(slot + 1)) else { return false }
             left.summary = left.computeSummary()

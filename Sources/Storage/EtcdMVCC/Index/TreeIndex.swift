@@ -21,6 +21,8 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
     var pasts: KeyIndexTable
     /// The memory of the nodes and of the long keys outside them.
     var treeBytes: Int
+    /// The number of leaves that may split when their keys are deleted.
+    var fullLeaves: Int
     /// The changes that the current operation makes to the summaries of all nodes on its path.
     var liveChange = 0
     var compactableChange = 0
@@ -33,6 +35,7 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
         self.root = root
         self.pasts = pasts
         treeBytes = Self.bytes(below: root)
+        fullLeaves = Self.fullLeaves(below: root)
     }
 
     deinit { Self.free(root) }
@@ -43,12 +46,19 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
     /// About how much memory the index takes once all keys are deleted, but not yet compacted.
     ///
     /// A deletion adds a revision, so the index is largest just before it can shrink. Each key then
-    /// needs a `KeyIndex`, and a longer entry, for which a full leaf splits. How many leaves split
-    /// depends on the keys. With keys of 60 to 300 bytes, the index may be a third larger.
+    /// needs a `KeyIndex`, and a longer entry, for which a full leaf splits. Short keys need more
+    /// room for their events, in watch responses and in the rounds of the compaction.
     var memoryBytes: Int {
-        let leafGrowthBytes = 48
-        return treeBytes + pasts.memoryBytes + keyCount * leafGrowthBytes
+        // A split adds a leaf, and a separator in a branch.
+        let splitBytes = IndexNode.byteCount + IndexNode.byteCount / 4
+        let eventBytes = 48
+        return treeBytes + pasts.memoryBytes + max(fullLeaves * splitBytes, keyCount * eventBytes)
             + max(0, keyCount - pasts.freeSlots) * KeyIndexTable.slotBytes
+    }
+
+    static func fullLeaves(below node: IndexNode) -> Int {
+        if node.isLeaf { return IndexLeaf(node).lacksRoomForDeletions ? 1 : 0 }
+        return (0..<node.count).reduce(0) { $0 + fullLeaves(below: node.child($1)) }
     }
 
     static func bytes(below node: IndexNode) -> Int {
@@ -125,7 +135,13 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
     private mutating func write(
         _ key: UnsafeRawBufferPointer, in node: IndexNode, _ change: (KeyState?) -> KeyState
     ) -> Split? {
-        if node.isLeaf { return writeLeaf(key, in: node, change) }
+        if node.isLeaf {
+            fullLeaves -= Self.fullLeaves(below: node)
+            let split = writeLeaf(key, in: node, change)
+            fullLeaves += Self.fullLeaves(below: node)
+            if let split { fullLeaves += Self.fullLeaves(below: split.node) }
+            return split
+        }
         let slot = node.childSlot(for: key)
         let split = write(key, in: node.child(slot), change)
         guard let split else {

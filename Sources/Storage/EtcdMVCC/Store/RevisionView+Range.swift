@@ -34,7 +34,7 @@ extension RevisionView {
                 range, at: main, output, isDescending: order?.isDescending ?? false,
                 countsAll: countsAll || order != nil, to: &response)
         } else {
-            let selected = try select(range, at: main, limit: output.limit, order, request)
+            let selected = try select(range, at: main, limit: output.limit, order, request, budget)
             response.count = Int64(selected.count)
             response.more = selected.more
             try append(selected.revisions[...], at: main, output, to: &response.kvs)
@@ -57,9 +57,12 @@ extension RevisionView {
                 range, at: main, wanted: wanted, isDescending: isDescending, output,
                 to: &response.kvs)
         } else {
-            let revisions = try collect(
-                range, at: main, limit: wanted, isDescending: isDescending
-            ) { $0.revision }
+            var revisions: [Revision] = []
+            let keys = KeyQuery(range: range, main: main, limit: wanted, isDescending: isDescending)
+            try visit(keys, into: &revisions, { $0.revision }) { revisions throws(MVCCError) in
+                try output.budget.check(
+                    bytes: 0, memoryBytes: revisions.count * MemoryLayout<Revision>.stride)
+            }
             found = revisions.count
             try append(revisions.prefix(limit), at: main, output, to: &response.kvs)
         }

@@ -19,7 +19,7 @@ extension RevisionView {
     /// the limit. Reads records only for fields that the index lacks.
     func select(
         _ range: KeyRange, at main: Int64, limit: Int, _ order: RangeOrder?,
-        _ request: RangeRequest
+        _ request: RangeRequest, _ budget: ResponseBudget
     ) throws(MVCCError) -> Selected {
         // etcd applies the limit before sorting if the request has a sort target but no direction.
         let cutsFirst = request.sortOrder == .none && !request.hasRevisionFilters && limit < Int.max
@@ -27,7 +27,7 @@ extension RevisionView {
             keys: KeyQuery(
                 range: range, main: main, limit: cutsFirst ? limit + 1 : Int.max,
                 isDescending: order?.target == .key && order?.isDescending == true),
-            limit: limit, order: order, filter: RevisionFilter(request))
+            limit: limit, order: order, filter: RevisionFilter(request), budget: budget)
         var selected =
             switch order?.target {
             case .mod: try select(query) { $0.revision.main }
@@ -58,6 +58,7 @@ extension RevisionView {
         let limit: Int
         let order: RangeOrder?
         let filter: RevisionFilter
+        let budget: ResponseBudget
     }
 
     private func select<Value: Comparable>(
@@ -77,6 +78,7 @@ extension RevisionView {
                 selection.add(try value(candidate), candidate.revision)
             }
             candidates.removeAll(keepingCapacity: true)
+            try query.budget.check(bytes: 0, memoryBytes: selection.memoryBytes)
         }
         let more = selection.count > query.limit
         return Selected(revisions: selection.takeRevisions(), count: count, more: more)
@@ -149,6 +151,9 @@ struct RangeSelection<Value: Comparable> {
         self.limit = limit
         self.isDescending = isDescending
     }
+
+    /// The memory of the elements, with the buffer that sorting them needs.
+    var memoryBytes: Int { (elements.count + elements.count / 2) * MemoryLayout<Element>.stride }
 
     mutating func add(_ value: Value, _ revision: Revision) {
         let element = Element(value: value, position: count, revision: revision)

@@ -38,14 +38,18 @@ extension RevisionView {
             return try holds(compare, for: found)
         }
         let range = KeyRange(key: compare.key, rangeEnd: compare.rangeEnd)
-        let candidates =
-            range.isSingle ? [] : try collect(range, at: revision, limit: Int.max) { Candidate($0) }
-        if candidates.isEmpty {
-            // A key that does not exist has no value, not even an empty one.
-            return compare.target != .value && compare.accepts(0 as Int64, compare.expected)
+        let keys = KeyQuery(
+            range: range, main: revision, limit: range.isSingle ? 0 : .max, isDescending: false)
+        var result: Bool?
+        var piece: [Candidate] = []
+        try visit(keys, into: &piece, { Candidate($0) }) { candidates throws(MVCCError) in
+            for candidate in candidates where result != false {
+                result = try holds(compare, for: candidate)
+            }
+            candidates.removeAll(keepingCapacity: true)
         }
-        for candidate in candidates where !(try holds(compare, for: candidate)) { return false }
-        return true
+        // A key that does not exist has no value, not even an empty one.
+        return result ?? (compare.target != .value && compare.accepts(0 as Int64, compare.expected))
     }
 
     private func holds(_ compare: Compare, for candidate: Candidate) throws(MVCCError) -> Bool {

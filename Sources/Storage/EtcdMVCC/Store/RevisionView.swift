@@ -69,7 +69,7 @@ struct RevisionView {
         }
     }
 
-    /// The number of keys in `range` as of `main`. Releases the lock in between, like `collect`.
+    /// The number of keys in `range` as of `main`. Releases the lock in between, like `visit`.
     func count(_ range: KeyRange, at main: Int64) throws(MVCCError) -> Int {
         var keys = 0
         var rest = range
@@ -94,18 +94,6 @@ struct RevisionView {
             return TreeIndex.Count(keys: found == nil ? 0 : 1)
         }
         return range.withBounds { index.count($0, at: main, most: chunk) }
-    }
-
-    /// Returns the first `limit` keys in `range` as of `main`, converted by `transform`, in key
-    /// order; or the last ones, in descending order.
-    func collect<Element: Sendable>(
-        _ range: KeyRange, at main: Int64, limit: Int, isDescending: Bool = false,
-        _ transform: (TreeIndex.Found) -> Element
-    ) throws(MVCCError) -> [Element] {
-        var elements: [Element] = []
-        let keys = KeyQuery(range: range, main: main, limit: limit, isDescending: isDescending)
-        try visit(keys, into: &elements, transform) { _ in }
-        return elements
     }
 
     /// Appends the keys that the query selects to `elements`, in pieces. `body` is called after

@@ -32,8 +32,9 @@ extension Diagnosis {
         return Finding(
             .problem, "no-memory",
             "writes fail: the stored data has filled the memory of \(measured.title(of: id))",
-            evidence: "alarm NOSPACE" + (memory.map { "; \($0.text)" } ?? ""),
-            step: memory?.step ?? "start that member with more memory, or remove it; see space.md",
+            evidence: "alarm NOSPACE"
+                + (memory.map { ", which ends below 90 %; \($0.text)" } ?? ""),
+            step: memory?.step ?? "start that member, or remove it; see space.md",
             next: memory?.next(measured) ?? .client("member list"))
     }
 }
