@@ -28,6 +28,9 @@ package struct ClientSettings: Sendable {
     package var user: User?
     /// An auth token to send with all calls, instead of authenticating; empty for none.
     package var token = ""
+    /// Whether the calls only test what is permitted, so that members do not report this client as
+    /// locked out.
+    package var isProbe = false
     /// How long a call waits while no endpoint can be connected, before it fails with the errors of
     /// the endpoints. With `nil` it waits until its deadline, as in etcd's client. Unless this is
     /// zero, reads and watches are also retried on the same endpoint.

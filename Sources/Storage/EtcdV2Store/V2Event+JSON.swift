@@ -35,11 +35,12 @@ extension V2Event {
     }
 
     private func writeNodes(into bytes: inout [UInt8], strippingPrefixLength: Int) {
+        let style = V2NodeView.Style(prefixLength: strippingPrefixLength, isExact: isExact)
         bytes.append(",\"node\":")
-        node.writeJSON(into: &bytes, strippingPrefixLength: strippingPrefixLength)
+        node.writeJSON(into: &bytes, style)
         if let previous {
             bytes.append(",\"prevNode\":")
-            previous.writeJSON(into: &bytes, strippingPrefixLength: strippingPrefixLength)
+            previous.writeJSON(into: &bytes, style)
         }
     }
 }
@@ -67,18 +68,27 @@ extension V2Event.Action {
 }
 
 extension V2NodeView {
-    func writeJSON(into bytes: inout [UInt8], strippingPrefixLength: Int) {
-        writeKey(into: &bytes, strippingPrefixLength: strippingPrefixLength)
+    /// How keys and values are written.
+    struct Style {
+        /// The length of the prefix to remove from every key.
+        let prefixLength: Int
+        let isExact: Bool
+
+        var invalid: InvalidUTF8 { isExact ? .kept : .replaced }
+    }
+
+    func writeJSON(into bytes: inout [UInt8], _ style: Style) {
+        writeKey(into: &bytes, style)
         if let value {
-            bytes.append("\"value\":")
-            JSONValue.writeString(value, into: &bytes)
-            bytes.append(UInt8(ascii: ","))
+            bytes.append("\"value\":\"")
+            bytes.appendEscaped(value, invalid: style.invalid)
+            bytes.append("\",")
         }
         writeAttributes(into: &bytes)
         if !nodes.isEmpty {
             bytes.append("\"nodes\":[")
             for child in nodes {
-                child.writeJSON(into: &bytes, strippingPrefixLength: strippingPrefixLength)
+                child.writeJSON(into: &bytes, style)
                 bytes.append(UInt8(ascii: ","))
             }
             bytes[bytes.count - 1] = UInt8(ascii: "]")
@@ -88,15 +98,13 @@ extension V2NodeView {
     }
 
     /// Appends the opening brace of the node's JSON object, and its key.
-    func writeKey(into bytes: inout [UInt8], strippingPrefixLength: Int) {
+    func writeKey(into bytes: inout [UInt8], _ style: Style) {
         bytes.append(UInt8(ascii: "{"))
-        let shownKey =
-            key.count >= strippingPrefixLength
-            ? key.dropFirst(strippingPrefixLength) : key
+        let shownKey = key.count >= style.prefixLength ? key.dropFirst(style.prefixLength) : key
         if !shownKey.isEmpty {
-            bytes.append("\"key\":")
-            JSONValue.writeString(shownKey, into: &bytes)
-            bytes.append(UInt8(ascii: ","))
+            bytes.append("\"key\":\"")
+            bytes.appendEscaped(shownKey, invalid: style.invalid)
+            bytes.append("\",")
         }
     }
 

@@ -51,6 +51,8 @@ package struct V2Event: Sendable, Hashable {
     /// Whether the event only refreshes a TTL. Such an event increases the store index and is part
     /// of the history, but watchers do not receive it.
     package var isRefresh: Bool
+    /// Whether the JSON keeps the bytes that are not UTF-8, for `export`. etcd replaces them.
+    package var isExact = false
 
     package init(
         action: Action, node: V2NodeView, previous: V2NodeView? = nil, storeIndex: UInt64,

@@ -19,20 +19,20 @@ package struct V2EventParts {
         case end(V2NodeView)
     }
 
-    private let prefixLength: Int
+    private let style: V2NodeView.Style
     private var bytes: [UInt8] = []
     /// What remains to be written, the next step last.
     private var steps: [Step] = []
 
     /// Prepares to encode `event`. The other parameters are those of `V2Event.writeJSON`.
     package init(_ event: V2Event, noValueOnSuccess: Bool, strippingPrefixLength: Int) {
-        prefixLength = strippingPrefixLength
+        style = V2NodeView.Style(prefixLength: strippingPrefixLength, isExact: event.isExact)
         let isShort = Self.isShort(event.node) && event.previous.map(Self.isShort) ?? true
         if isShort || noValueOnSuccess && event.action.isKnownToItsWriter {
             bytes.reserveCapacity(512)
             event.writeJSON(
                 into: &bytes, noValueOnSuccess: noValueOnSuccess,
-                strippingPrefixLength: prefixLength)
+                strippingPrefixLength: strippingPrefixLength)
             return
         }
         event.writeAction(into: &bytes)
@@ -60,9 +60,9 @@ package struct V2EventParts {
         switch step {
         case .text(let text): bytes.append(text)
         case .node(let node) where Self.isShort(node):
-            node.writeJSON(into: &bytes, strippingPrefixLength: prefixLength)
+            node.writeJSON(into: &bytes, style)
         case .node(let node):
-            node.writeKey(into: &bytes, strippingPrefixLength: prefixLength)
+            node.writeKey(into: &bytes, style)
             steps.append(.end(node))
             if let value = node.value {
                 bytes.append("\"value\":\"")
@@ -74,7 +74,7 @@ package struct V2EventParts {
             }
         case .value(let value):
             let end = Self.endOfSlice(of: value)
-            bytes.appendEscaped(value.prefix(end))
+            bytes.appendEscaped(value.prefix(end), invalid: style.invalid)
             if end < value.count { steps.append(.value(value.dropFirst(end))) }
         case .children(let children, var next):
             bytes.reserveCapacity(min(partBytes, 512 * (children.count - next)) + 1_024)
@@ -83,7 +83,7 @@ package struct V2EventParts {
                 while next < children.count - 1, bytes.count < partBytes,
                     Self.isShort(children[next])
                 {
-                    children[next].writeJSON(into: &bytes, strippingPrefixLength: prefixLength)
+                    children[next].writeJSON(into: &bytes, style)
                     bytes.append(UInt8(ascii: ","))
                     next += 1
                 }

@@ -143,7 +143,7 @@ def test_restore_by_an_installer(ours, backup, closing):
 
 def test_migrate_names_the_replacement(ours):
     result = run(ours, "migrate", "--data-dir", "data", "--no-ttl")
-    assert result.returncode == 1 and "`etcdctl put`" in result.stderr
+    assert result.returncode == 1 and "export --v2" in result.stderr
 
 
 def test_v2_lines_without_the_variable(ours):

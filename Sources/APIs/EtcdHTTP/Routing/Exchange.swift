@@ -32,7 +32,7 @@ struct Exchange {
     let path: Bytes
     /// The query, still percent-encoded, and without the `?`.
     let query: Bytes
-    let client: ClientResponder
+    var client: ClientResponder
 
     var method: String { head.method }
     var eventLoop: any EventLoop { client.responder.eventLoop }

@@ -7,6 +7,7 @@ import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import EtcdV2Store
+import NIOHTTP1
 import RuntimeCore
 
 /// Serves the key space of one member. Called on event loops.
@@ -38,6 +39,11 @@ final class V2KeysHandler: Sendable {
     /// - Parameter form: the body if it is a form, otherwise empty.
     func serve(_ exchange: Exchange, key: Bytes, form: Bytes) {
         guard exchange.allows(V2KeysHandler.methods) else { return }
+        var exchange = exchange
+        if exchange.wantsExactBytes {
+            // A cache would give such a response to other clients that read the same URL.
+            exchange.client.fields += [(Exchange.exactHeader, "1"), ("Cache-Control", "no-store")]
+        }
         let request: V2KeysRequest
         do throws(V2Error) {
             request = try V2KeysRequest(
@@ -146,6 +152,7 @@ final class V2KeysHandler: Sendable {
         var client = exchange.client
         switch result {
         case .success(var event):
+            event.isExact = exchange.wantsExactBytes
             if let length = exchange.head.excerptBytes {
                 event.node.cutValues(to: length)
                 // A cache would give the cut values to clients that read the same URL.
@@ -210,6 +217,13 @@ final class V2KeysHandler: Sendable {
         case .failure(let error): responses.respond(exchange.client, error: error)
         }
     }
+}
+
+extension Exchange {
+    fileprivate static let exactHeader = "X-Etcd-Swift-Exact"
+
+    /// Whether the client reads keys and values that are not UTF-8, as `ctl export` does.
+    fileprivate var wantsExactBytes: Bool { head.headers.contains(name: Self.exactHeader) }
 }
 
 extension V2NodeView {

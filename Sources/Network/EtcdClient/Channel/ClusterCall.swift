@@ -116,6 +116,7 @@ package final class ClusterCall: GRPCClientCallDelegate {
     func begin(at endpoint: Endpoint, over connection: GRPCClientConnection) {
         var metadata = options.metadata
         if !token.isEmpty { metadata.add(name: "token", value: token) }
+        if channel.settings.isProbe { metadata.add(name: "x-etcd-swift-probe", value: "1") }
         // With this field a member without a leader rejects the call, which can then try another
         // endpoint. Otherwise the call would wait there until its deadline.
         if requiresLeader || method.needsLeader && method.shape == .unary && endpoint.isProbed {

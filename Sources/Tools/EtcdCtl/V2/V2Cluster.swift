@@ -18,6 +18,9 @@ import RuntimeCore
 
 /// A request to the v2 API that can be sent to any endpoint.
 struct V2HTTPRequest: Sendable {
+    /// The header of `isExact`. A member that keeps the bytes repeats it in its response.
+    static let exactHeader = "X-Etcd-Swift-Exact"
+
     var method = "GET"
     /// The path, beginning with `/v2`, without percent-encoding.
     var path: Bytes
@@ -28,6 +31,8 @@ struct V2HTTPRequest: Sendable {
     var waits = false
     /// Whether only one endpoint is tried, because a retry could have a different result.
     var isOneShot = false
+    /// Whether etcd-swift is asked to keep the bytes of the response that are not UTF-8.
+    var isExact = false
 }
 
 /// Why a request failed.
@@ -65,6 +70,8 @@ actor V2Cluster {
     private let totalTimeout: TimeAmount
     private var deadline: NIODeadline
     private let isVerbose: Bool
+    /// Whether a server error is reported with its cause. etcd's client calls each a lost leader.
+    private var showsCauses = false
 
     /// Creates a client from the flags and variables. If `syncs` is true and `--no-sync` is not
     /// set, also fetches the endpoints from the member list.
@@ -113,10 +120,13 @@ actor V2Cluster {
         totalTimeout = .nanoseconds(settings.invocation.nanoseconds("command-timeout"))
         deadline = settings.newDeadline
         isVerbose = false
+        showsCauses = true
     }
 
     /// Restarts the timeout of the command.
-    func renewDeadline() { deadline = .now() + totalTimeout }
+    func renewDeadline(atLeast least: TimeAmount = .zero) {
+        deadline = .now() + max(totalTimeout, least)
+    }
 
     /// Replaces the endpoints with those that the members advertise.
     private func synchronize() async throws(V2CommandError) {
@@ -178,6 +188,19 @@ actor V2Cluster {
             errors: errors, isConnectionError: isConnectionError)
     }
 
+    /// Continues with the first endpoint that responds to `request` at once, and returns its
+    /// response; `nil` if none does. Requests that may take long then do not wait for a frozen
+    /// member.
+    func choose(by request: V2HTTPRequest) async -> HTTPClientResponse? {
+        for place in endpoints.indices {
+            deadline = .now() + (place == endpoints.count - 1 ? totalTimeout : .seconds(2))
+            guard let response = try? await send(request, to: endpoints[place]) else { continue }
+            position = place
+            return response
+        }
+        return nil
+    }
+
     /// Returns what a member's `/health` reports.
     func health(of url: String) async throws(V2Failure) -> JSONValue {
         guard requirement.permits(url) else {
@@ -215,6 +238,9 @@ actor V2Cluster {
                 message.origin = origin
                 message.target = path == location.endIndex ? "/" : String(location[path...])
             case 500, 503:
+                if showsCauses, let cause = response.json?["cause"]?.text {
+                    throw V2Failure(message: "\(endpoint): \(cause)")
+                }
                 throw V2Failure(message: "client: etcd member \(endpoint) has no leader")
             case 500..<600:
                 let reason = HTTPResponseStatus(statusCode: response.status).reasonPhrase
@@ -241,6 +267,7 @@ actor V2Cluster {
         } else if !request.json.isEmpty {
             headers.add(name: "Content-Type", value: "application/json")
         }
+        if request.isExact { headers.add(name: V2HTTPRequest.exactHeader, value: "1") }
         if let user {
             var credentials: [UInt8] = []
             ProtobufJSON.writeBase64(Bytes("\(user.name):\(user.password)"), into: &credentials)

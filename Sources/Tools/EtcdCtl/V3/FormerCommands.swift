@@ -41,8 +41,8 @@ enum FormerCommands {
         isHidden: true,
         body: { _ in
             throw ToolError(
-                "etcd-swift does not convert v2 keys to v3 keys, because it serves both APIs. To "
-                    + "copy a key, read it with `ETCDCTL_API=2 etcdctl get`, and write it with "
-                    + "`etcdctl put`")
+                "etcd-swift serves both APIs, and does not convert a data directory. To copy the "
+                    + "v2 keys of a running cluster to the v3 API, run `etcd-swift ctl export --v2 "
+                    + "/ | etcd-swift ctl import - --yes`; see undo.md#copy-v2-keys")
         })
 }

@@ -15,7 +15,7 @@ import RuntimeCore
 struct CommandSettings: Sendable {
     let invocation: ToolInvocation
     let output: Output
-    let client: ClientSettings
+    var client: ClientSettings
     /// The time at which `--command-timeout` expires, counted from the creation of these settings.
     let deadline: NIODeadline
 

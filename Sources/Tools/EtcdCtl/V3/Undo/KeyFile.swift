@@ -27,6 +27,8 @@ struct KeyFile: Sendable {
     /// The keys. The file does not store lease IDs, so a key that had a lease is read with an
     /// arbitrary ID.
     var keys = KeySet()
+    /// The v2 directories without permanent content, each with a slash at its end.
+    var directories: [Bytes] = []
     var attempt: Attempt?
 
     // MARK: Writing
@@ -40,14 +42,8 @@ struct KeyFile: Sendable {
             text += Self.field("range_end", attempt.range.end)
             text += ",\"keep_new\":\(attempt.keepsNew),\"began\":\(attempt.start.revision)},".utf8
         }
-        if let absent = keys.absent {
-            let entries: [[UInt8]] = absent.sorted().map {
-                Array("\n{".utf8) + Self.field("key", $0) + Array("}".utf8)
-            }
-            text += "\"absent\":[".utf8
-            text += entries.joined(separator: ",".utf8)
-            text += "],".utf8
-        }
+        if let absent = keys.absent { text += Self.list("absent", absent.sorted()) }
+        if !directories.isEmpty { text += Self.list("directories", directories) }
         text += "\"keys\":[".utf8
         for (place, (key, pair)) in keys.pairs.sorted(by: { $0.key < $1.key }).enumerated() {
             text += (place == 0 ? "\n{" : ",\n{").utf8
@@ -60,8 +56,13 @@ struct KeyFile: Sendable {
         return text + "\n]}\n".utf8
     }
 
+    private static func list(_ name: String, _ keys: [Bytes]) -> [UInt8] {
+        let entries: [[UInt8]] = keys.map { Array("\n{".utf8) + field("key", $0) + Array("}".utf8) }
+        return Array("\"\(name)\":[".utf8) + entries.joined(separator: ",".utf8) + Array("],".utf8)
+    }
+
     private static func field(_ name: String, _ bytes: Bytes) -> [UInt8] {
-        let isText = Bytes(bytes.text) == bytes
+        let isText = bytes.isUTF8
         var text = Array("\"\(name)\(isText ? "" : "_base64")\":".utf8)
         if isText {
             JSONValue.writeString(bytes, into: &text)
@@ -83,7 +84,7 @@ struct KeyFile: Sendable {
         }
         let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
         let text = Bytes(content).dropFirst(content.starts(with: byteOrderMark) ? 3 : 0)
-        guard Bytes(text.text) == text else { throw invalid("it is not in UTF-8") }
+        guard text.isUTF8 else { throw invalid("it is not in UTF-8") }
         let json: JSONValue
         do throws(JSONError) { json = try JSONValue.parse(text) } catch {
             throw invalid("\(error)")
@@ -93,6 +94,7 @@ struct KeyFile: Sendable {
         keys.absent = json["absent"].map { list in
             Set((list.elements ?? []).compactMap { Self.field("key", of: $0) })
         }
+        directories = (json["directories"]?.elements ?? []).compactMap { Self.field("key", of: $0) }
         var found: Set<Bytes> = []
         for (place, entry) in entries.enumerated() {
             guard let key = Self.field("key", of: entry), !key.isEmpty,

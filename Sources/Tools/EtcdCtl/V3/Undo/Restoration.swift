@@ -69,7 +69,7 @@ struct Restoration {
             ToolOutput.writeError(
                 "Keys that were created \(when) are deleted, unless you give --keep-new.\n")
         }
-        for key in plan.conflicts { Self.report(.conflict, of: key) }
+        for key in plan.conflicts { report(.conflict, of: key) }
         let isSmall = Room.size(ofRecords: puts.map(\.length)) <= Self.smallBytes
         let needed = Room.needed(for: puts)
         let freed = Room.size(
@@ -193,7 +193,7 @@ struct Restoration {
         defer { progress.finish() }
         func note(_ change: UndoChange, _ outcome: UndoOutcome) {
             outcomes[change.key] = outcome
-            Self.report(outcome, of: change.key)
+            report(outcome, of: change.key)
             progress.advance(to: outcomes.count, of: total)
         }
         var isFull = false
@@ -232,13 +232,13 @@ struct Restoration {
 
     private var done: String { if case .fileImport = purpose { "imported" } else { "restored" } }
 
-    private static func report(_ outcome: UndoOutcome, of key: Bytes) {
+    private func report(_ outcome: UndoOutcome, of key: Bytes) {
         let text: String
         switch outcome {
         case .restored: return
         case .conflict: text = "has changed meanwhile, and is not overwritten"
         case .denied: text = "is not written: permission denied"
-        case .impossible(let reason): text = "is not restored: \(reason)"
+        case .impossible(let reason): text = "is not \(done): \(reason)"
         }
         OutputText.line("! \(quoted: key) \(text)").print()
     }

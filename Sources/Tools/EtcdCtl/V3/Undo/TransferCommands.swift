@@ -12,10 +12,15 @@ enum ExportCommand {
         use: "export [options] <key>",
         short: "Export keys and their values as JSON to standard output.", group: V3Program.keys,
         flags: KeyArguments.flags + [
-            .signed("rev", "Export the keys as they were at this revision")
+            .signed("rev", "Export the keys as they were at this revision"),
+            .boolean("v2", "Export a key or a directory of the v2 API"),
         ],
         argumentsMax: 1,
         body: { invocation in
+            if invocation.isOn("v2") {
+                try await V2Transfer.export(invocation)
+                return 0
+            }
             let range = try KeyArguments(requiredBy: invocation)
             let keys = V3UndoKeys(try await CommandContext(invocation), range)
             let found: KeySet
@@ -39,13 +44,23 @@ enum ImportCommand {
     static let command = ToolCommand(
         use: "import [options] <file>",
         short: "Import keys from a JSON file made by `export`.",
-        group: V3Program.keys, flags: Restoration.flags, argumentCount: 1, argumentsMax: 1,
+        group: V3Program.keys,
+        flags: Restoration.flags + [.boolean("v2", "Write the keys through the v2 API")],
+        argumentCount: 1, argumentsMax: 1,
         body: { invocation in
             let path = invocation.arguments[0]
             if path == "-", !invocation.isOn("yes"), !invocation.isOn("dry-run") {
                 throw ToolError.arguments("a file on standard input needs --yes or --dry-run")
             }
-            let wanted = try KeyFile(path: path).keys
+            let file = try KeyFile(path: path)
+            let wanted = file.keys
+            if invocation.isOn("v2"), !wanted.pairs.isEmpty || !file.directories.isEmpty {
+                try await V2Transfer.import(file, invocation)
+                return 0
+            }
+            for directory in file.directories {
+                V2Transfer.skipped(directory, "the v3 API has no directories").print()
+            }
             if wanted.pairs.isEmpty { throw ToolError("\(path) has no keys") }
             let all = KeyArguments(key: [0], end: RangeEnd.unbounded)
             let keys = ImportedKeys(V3UndoKeys(try await CommandContext(invocation), all))

@@ -92,7 +92,7 @@ enum UndoCommand {
     }
 
     /// Returns the keys to undo. With `--v2`, the key is a path, and includes everything below it.
-    private static func range(_ invocation: ToolInvocation) throws(ToolError) -> KeyArguments {
+    static func range(_ invocation: ToolInvocation) throws(ToolError) -> KeyArguments {
         guard invocation.isOn("v2") else { return try KeyArguments(requiredBy: invocation) }
         guard invocation.arguments.count == 1, !invocation.isOn("from-key"),
             !invocation.isGiven("range-end")

@@ -1,43 +1,81 @@
-//  Reads and writes the keys of a v2 directory for `undo`.
+//  Reads and writes the keys of a v2 directory for `undo`, `export` and `import`.
 
 import EtcdClient
 import EtcdCommandLine
+import EtcdConfig
 import EtcdHTTPClient
 import EtcdProto
 import JSON
+import NIOCore
 import NIOHTTP1
 import RuntimeCore
 
 /// Access to the v2 keys below one path. The name of a directory ends with a slash, `lease` is 1
 /// for a node with a TTL, and revisions are indexes of the v2 store.
 struct V2UndoKeys: UndoKeys {
-    private static let slash = UInt8(ascii: "/")
+    static let slash = UInt8(ascii: "/")
     /// The v2 error codes that mean a conflict: the key is missing, exists or has changed, is a
     /// file instead of a directory or the reverse, or is a directory that is not empty.
     private static let conflicts: Set<UInt64> = [100, 101, 102, 104, 105, 108]
+    private static let notADirectory: UInt64 = 104
+    private static let exists: UInt64 = 105
     private static let notEmpty: UInt64 = 108
     private static let unauthorized: UInt64 = 110
+    /// The error of a path that is too deep, or of a value that is too large.
+    private static let invalidField: UInt64 = 209
+    /// The number of keys that are written at once. With authentication, etcd hashes the password
+    /// for each of them, so more would miss their timeouts.
+    private static let concurrentWrites = 16
+    /// Why a key whose bytes etcd has replaced cannot be copied.
+    static let notUTF8 = "the v2 API of etcd replaces the bytes that are not UTF-8"
 
     private struct Reply {
-        /// The node in the response; `nil` after an error in `conflicts`, or if permission was
-        /// denied.
+        /// The node in the response; `nil` after an error.
         var node: V2ResponseNode?
         /// The index of the store.
         var index: UInt64
         var errorCode: UInt64?
+        var cause = ""
+        /// Whether the member has replaced bytes that are not UTF-8. `node` has 0xFF for each.
+        var isLossy = false
 
         var isDenied: Bool { errorCode == V2UndoKeys.unauthorized }
+    }
+
+    /// What the reads of one listing have found.
+    private struct Listing {
+        var pairs: [KeyValue] = []
+        /// Whether each parent directory has a TTL.
+        var hasTTL: [[UInt8]: Bool] = [:]
+        var index: UInt64 = 0
+        var isLossy = false
     }
 
     let v3: CommandContext?
     private let cluster: V2Cluster
     /// The path of the keys, without a trailing slash. It is empty for the root.
     private let path: [UInt8]
+    /// Whether this is for `export` or `import`, which delete nothing. So only the wanted keys
+    /// matter, and only a directory's own TTL.
+    private let isTransfer: Bool
+    /// The least timeout of a list, which has all keys in one response.
+    private let listTimeout: TimeAmount
+    /// Whether the member is known to replace the bytes that are not UTF-8, as etcd does.
+    private let replacesBytes: Bool
 
-    init(_ settings: CommandSettings, path: Bytes) async throws(ToolError) {
-        v3 = try? await CommandContext(settings)
+    init(_ settings: CommandSettings, path: Bytes, isTransfer: Bool = false) async throws(ToolError)
+    {
+        var probing = settings
+        probing.client.isProbe = true
+        v3 = try? await CommandContext(probing)
         cluster = try V2Cluster(v3: settings)
         self.path = path.array.split(separator: Self.slash).flatMap { [Self.slash] + Array($0) }
+        self.isTransfer = isTransfer
+        listTimeout = settings.invocation.isGiven("command-timeout") ? .zero : .minutes(1)
+        // Every member rejects this request at once, whoever the user is.
+        let probe = V2HTTPRequest(path: Bytes("/v2/keys/"), query: [("quorum", "?")], isExact: true)
+        let headers = await cluster.choose(by: probe)?.headers
+        replacesBytes = headers?.contains(name: V2HTTPRequest.exactHeader) == false
     }
 
     /// Returns the keys at and below the path, except the root.
@@ -70,47 +108,80 @@ struct V2UndoKeys: UndoKeys {
     }
 
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet {
-        var pairs: [KeyValue] = []
-        var hasTTL: [[UInt8]: Bool] = [:]
-        let index = try await list(Bytes(path), into: &pairs, &hasTTL, old)
-        // Lists omit the names that begin with an underscore.
-        for key in old.pairs.keys where key.array != path {
-            if key.array.split(separator: Self.slash).last?.first == UInt8(ascii: "_") {
-                _ = try await list(key, into: &pairs, &hasTTL, old)
-            }
+        var (keys, isLossy) = try await read(comparedWith: old)
+        // A value that is not the real one must not equal a wanted one by chance.
+        for (key, pair) in keys.pairs where isLossy && !pair.value.isUTF8 {
+            keys.pairs[key]?.value = Bytes(pair.value.text)
         }
-        var keys = select(pairs)
-        keys.revision = index
         return keys
     }
 
-    /// Appends a key, or a directory with all that it contains, to `pairs`. Returns the index of
-    /// the store.
-    ///
-    /// - Parameter hasTTL: a cache of whether each parent directory has a TTL.
-    private func list(
-        _ key: Bytes, into pairs: inout [KeyValue], _ hasTTL: inout [[UInt8]: Bool], _ old: KeySet
-    ) async throws(ToolError) -> Int64 {
+    /// Like `present`. If `isLossy`, the keys and values that are not UTF-8 are not the real ones.
+    func read(comparedWith old: KeySet) async throws(ToolError) -> (keys: KeySet, isLossy: Bool) {
+        var listing = Listing()
+        // The paths to list, each with the keys below it that could be read one by one. Lists omit
+        // the names that begin with an underscore.
+        var hidden: [Bytes: [Bytes]] = [:]
+        for key in old.pairs.keys {
+            for path in hiddenPaths(to: key) { hidden[path, default: []].append(key) }
+        }
+        var open = hidden.map { ($0, $1) } + [(Bytes(path), Array(old.pairs.keys))]
+        while let (parent, wanted) = open.popLast() {
+            if try await list(parent, into: &listing, old) { continue }
+            // The user may have permissions for the directories below it.
+            let start = parent.count + 1
+            guard isTransfer, !wanted.isEmpty, wanted.allSatisfy({ $0.count > start }) else {
+                throw ToolError(
+                    "permission denied: the user may not read the prefix. For v2 keys, give --user "
+                        + "with the right password; the v2 API does not accept a certificate as a "
+                        + "v3 user.")
+            }
+            open += Dictionary(grouping: wanted) { key in
+                key.prefix(key.array[start...].firstIndex(of: Self.slash) ?? key.count)
+            }.map { ($0, $1) }
+        }
+        var keys = select(listing.pairs)
+        keys.revision = Int64(clamping: listing.index)
+        return (keys, listing.isLossy)
+    }
+
+    /// Returns the paths on the way from `path` to `key` that end with a hidden name.
+    private func hiddenPaths(to key: Bytes) -> [Bytes] {
+        key.array.dropFirst(path.count).split(separator: Self.slash)
+            .filter { $0.first == UInt8(ascii: "_") }.map { key.prefix($0.endIndex) }
+    }
+
+    /// Adds a key, or a directory with all that it contains, to `listing`. Returns false if the
+    /// user may not read it.
+    private func list(_ key: Bytes, into listing: inout Listing, _ old: KeySet)
+        async throws(ToolError) -> Bool
+    {
         var expires = false
         var above: [UInt8] = []
         for name in key.array.split(separator: Self.slash).dropLast() {
             above += [Self.slash] + Array(name)
-            if hasTTL[above] == nil {
+            if listing.hasTTL[above] == nil {
                 let directory = try await send("GET", Bytes(above), query: [("quorum", "true")])
-                hasTTL[above] = directory.node?.expiration != nil
+                listing.hasTTL[above] = directory.node?.expiration != nil
             }
-            if hasTTL[above] == true, old.pairs[Bytes(above + [Self.slash])]?.lease != 0 {
+            if listing.hasTTL[above] == true, old.pairs[Bytes(above + [Self.slash])]?.lease != 0 {
                 expires = true
             }
         }
-        let reply = try await send("GET", key, query: [("quorum", "true"), ("recursive", "true")])
+        let query = [("quorum", "true"), ("recursive", "true")]
+        var reply = try await send("GET", key, query: query)
+        // A permission for `/a/*` covers `/a/`, but not `/a`.
         if reply.isDenied {
-            throw ToolError(
-                "permission denied: the user may not read the prefix. For v2 keys, give --user "
-                    + "with a password; the v2 API does not accept a certificate as a v3 user.")
+            reply = try await send("GET", Bytes(key.array + [Self.slash]), query: query)
         }
-        if let node = reply.node { _ = Self.add(node, expires: expires, to: &pairs, old) }
-        return Int64(clamping: reply.index)
+        // A role can permit a single key, which a recursive read does not accept.
+        if reply.isDenied, old.pairs[key] != nil {
+            reply = try await send("GET", key, query: [("quorum", "true")])
+        }
+        if let node = reply.node { _ = add(node, expires: expires, to: &listing.pairs, old) }
+        if listing.index == 0 { listing.index = reply.index }
+        if reply.isLossy { listing.isLossy = true }
+        return !reply.isDenied
     }
 
     /// Appends a node and all nodes below it to `pairs`.
@@ -118,10 +189,10 @@ struct V2UndoKeys: UndoKeys {
     /// - Parameter expires: whether a parent directory has a TTL that the undo does not remove.
     /// - Returns: whether the node or a node below it has a TTL. The undo does not delete such a
     ///   directory.
-    private static func add(
+    private func add(
         _ node: V2ResponseNode, expires: Bool, to pairs: inout [KeyValue], _ old: KeySet
     ) -> Bool {
-        let key = node.isDirectory ? Bytes(node.key.array + [slash]) : node.key
+        let key = node.isDirectory ? Bytes(node.key.array + [Self.slash]) : node.key
         let hasTTL = expires || node.expiration != nil
         // The undo removes the TTL of a directory that was permanent.
         let passesTTL = expires || hasTTL && old.pairs[key]?.lease != 0
@@ -129,7 +200,7 @@ struct V2UndoKeys: UndoKeys {
         for child in node.nodes ?? [] {
             if add(child, expires: passesTTL, to: &pairs, old) { stays = true }
         }
-        let isLeased = old.pairs[key] == nil ? stays : hasTTL
+        let isLeased = old.pairs[key] == nil && !isTransfer ? stays : hasTTL
         pairs.append(
             KeyValue(
                 key: key, modRevision: Int64(clamping: node.modifiedIndex), value: node.value,
@@ -142,39 +213,82 @@ struct V2UndoKeys: UndoKeys {
     func write(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
         async throws(ToolError)
     {
-        // A directory is deleted after its content, and before a key takes its name.
-        let deletions = Array(changes.filter { $0.value == nil }.reversed())
-        var remaining: Set<[UInt8]> = []
-        for change in deletions + changes.filter({ $0.value != nil }) {
-            let isDirectory = change.key.array.last == Self.slash
-            var query: [(name: String, value: String)] = isDirectory ? [("dir", "true")] : []
-            if change.present == nil {
-                query.append(("prevExist", "false"))
-            } else if !isDirectory {
-                query.append(("prevIndex", String(change.expectedRevision)))
-            } else {
-                // The deletion of a directory takes no condition, and would also delete a key.
-                let found = try await send("GET", change.key, query: [("quorum", "true")])
-                guard let node = found.node, node.isDirectory,
-                    Int64(clamping: node.modifiedIndex) == change.expectedRevision
-                else {
-                    ended(change, found.isDenied ? .denied : .conflict)
-                    continue
+        // A directory is deleted after its content and before a key takes its name, and it is
+        // created before its content.
+        let deletions = changes.filter { $0.value == nil }
+        let puts = changes.filter { $0.value != nil }
+        try await writeKeys(deletions.filter { !$0.isOfDirectory }, ended: ended)
+        for change in (deletions.reversed() + puts) where change.isOfDirectory {
+            ended(change, try await write(change))
+        }
+        try await writeKeys(puts.filter { !$0.isOfDirectory }, ended: ended)
+    }
+
+    /// Makes changes whose order does not matter.
+    private func writeKeys(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
+        async throws(ToolError)
+    {
+        var failure: ToolError?
+        await withTaskGroup(of: (UndoChange, Result<UndoOutcome, ToolError>).self) { group in
+            var rest = changes[...]
+            func begin() {
+                guard failure == nil, let change = rest.popFirst() else { return }
+                group.addTask {
+                    do throws(ToolError) {
+                        return (change, .success(try await write(change)))
+                    } catch {
+                        return (change, .failure(error))
+                    }
                 }
-                // This removes its TTL.
-                if change.value != nil { query.append(("prevExist", "true")) }
             }
-            let reply = try await send(
-                change.value == nil ? "DELETE" : "PUT", change.key, query: query,
-                value: isDirectory ? nil : change.value)
-            if reply.errorCode == Self.notEmpty { remaining.insert(change.key.array) }
-            let directory = isDirectory ? change.key.array : change.key.array + [Self.slash]
-            if reply.node == nil, remaining.contains(directory) {
-                let reason = "the directory is not empty; no list shows names that begin with _"
-                ended(change, .impossible(reason: reason))
-                continue
+            for _ in 0..<Self.concurrentWrites { begin() }
+            while let (change, result) = await group.next() {
+                switch result {
+                case .success(let outcome): ended(change, outcome)
+                case .failure(let error): failure = failure ?? error
+                }
+                begin()
             }
-            ended(change, reply.node != nil ? .restored : reply.isDenied ? .denied : .conflict)
+        }
+        if let failure { throw failure }
+    }
+
+    private func write(_ change: UndoChange) async throws(ToolError) -> UndoOutcome {
+        if replacesBytes, let value = change.value, !value.isUTF8 || !change.key.isUTF8 {
+            return .impossible(reason: Self.notUTF8)
+        }
+        let isDirectory = change.isOfDirectory
+        var query: [(name: String, value: String)] = isDirectory ? [("dir", "true")] : []
+        if change.present == nil {
+            query.append(("prevExist", "false"))
+        } else if !isDirectory {
+            query.append(("prevIndex", String(change.expectedRevision)))
+        } else {
+            // The deletion of a directory takes no condition, and would also delete a key.
+            let found = try await send("GET", change.key, query: [("quorum", "true")])
+            guard let node = found.node, node.isDirectory,
+                Int64(clamping: node.modifiedIndex) == change.expectedRevision
+            else { return found.isDenied ? .denied : .conflict }
+            // This removes its TTL.
+            if change.value != nil { query.append(("prevExist", "true")) }
+        }
+        let reply = try await send(
+            change.value == nil ? "DELETE" : "PUT", change.key, query: query,
+            value: isDirectory ? nil : change.value)
+        switch reply.errorCode {
+        case nil: return .restored
+        case Self.unauthorized: return .denied
+        case Self.invalidField: return .impossible(reason: reply.cause)
+        case Self.notEmpty:
+            return .impossible(
+                reason: "the directory is not empty; no list shows names that begin with _")
+        case Self.notADirectory where change.value != nil:
+            return .impossible(reason: "\(reply.cause) is a key, and not a directory")
+        case Self.exists:
+            let found = try await send("GET", change.key, query: [("quorum", "true")]).node
+            guard let found, found.isDirectory != isDirectory else { return .conflict }
+            return .impossible(reason: "a \(isDirectory ? "key" : "directory") has its name")
+        default: return .conflict
         }
     }
 
@@ -185,22 +299,57 @@ struct V2UndoKeys: UndoKeys {
             method: method, path: Bytes(Array("/v2/keys/".utf8) + key.array), query: query)
         if let value { request.form = [("value", value)] }
         request.isOneShot = method != "GET"
-        await cluster.renewDeadline()
+        request.isExact = true
+        await cluster.renewDeadline(
+            atLeast: query.contains { $0.name == "recursive" } ? listTimeout : .zero)
         do throws(V2Failure) {
-            let raw = try await cluster.send(request)
+            var raw = try await cluster.send(request)
             if raw.status >= 400, let json = raw.json, let code = json["errorCode"]?.unsigned,
-                Self.conflicts.contains(code) || code == Self.unauthorized
+                Self.conflicts.contains(code)
+                    || [Self.unauthorized, Self.invalidField].contains(code)
             {
                 return Reply(
-                    node: nil, index: json["index"]?.unsigned ?? 0,
-                    errorCode: code)
+                    node: nil, index: json["index"]?.unsigned ?? 0, errorCode: code,
+                    cause: json["cause"]?.text ?? "")
             }
+            if raw.status == 404 {
+                throw V2Failure(message: "the endpoint does not serve the v2 API (status 404)")
+            }
+            let marked = Self.markingReplacements(in: raw.body.readableBytesView)
+            if let marked { raw.body = ByteBuffer(bytes: marked) }
             guard let response = try V2Response(raw) else {
                 throw V2Failure(message: "client: response body is empty")
             }
-            return Reply(node: response.node, index: response.index)
+            return Reply(node: response.node, index: response.index, isLossy: marked != nil)
         } catch {
             throw ToolError(error.message)
         }
     }
+
+    /// Returns the JSON text with the byte 0xFF for each escape `\ufffd`; `nil` if it has none.
+    /// etcd writes that escape for a byte that is not UTF-8, but never for the character U+FFFD.
+    static func markingReplacements(in json: some Collection<UInt8>) -> [UInt8]? {
+        let escape = Array("\\ufffd".utf8)
+        var marked: [UInt8] = []
+        var rest = json[...]
+        var isFound = false
+        while let start = rest.firstIndex(of: escape[0]) {
+            let isReplacement = rest[start...].starts(with: escape)
+            marked += rest[..<start]
+            marked += isReplacement ? [0xFF] : Array(rest[start...].prefix(2))
+            rest = rest[start...].dropFirst(isReplacement ? escape.count : 2)
+            if isReplacement { isFound = true }
+        }
+        return isFound ? marked + rest : nil
+    }
+}
+
+extension UndoChange {
+    fileprivate var isOfDirectory: Bool { key.namesV2Directory }
+}
+
+extension Bytes {
+    var isUTF8: Bool { Bytes(text) == self }
+    /// Whether this is the name that `V2UndoKeys` gives to a directory.
+    var namesV2Directory: Bool { !isEmpty && self[count - 1] == V2UndoKeys.slash }
 }

@@ -1,0 +1,140 @@
+//  `export --v2` and `import --v2`: between the tree of the v2 API and the flat keys of a file.
+
+import EtcdCommandLine
+import EtcdConfig
+import EtcdNet
+import EtcdProto
+import RuntimeCore
+
+enum V2Transfer {
+    /// A key that is left out, and why.
+    typealias Omission = (key: Bytes, reason: String)
+
+    static func skipped(_ key: Bytes, _ reason: String) -> OutputText {
+        .line("! \(quoted: key) is skipped: \(reason)")
+    }
+
+    // MARK: Export
+
+    /// Writes the file to standard output.
+    ///
+    /// - Throws: after that, if it lacks keys whose bytes could not be read.
+    static func export(_ invocation: ToolInvocation) async throws(ToolError) {
+        if invocation.isGiven("rev") { throw .arguments("v2 keys have no revisions; omit --rev") }
+        let path = try UndoCommand.range(invocation).key
+        let source = try await V2UndoKeys(
+            try await CommandSettings(invocation), path: path, isTransfer: true)
+        let (found, isLossy) = try await source.read(comparedWith: KeySet())
+        let isRoot = path.array.allSatisfy { $0 == V2UndoKeys.slash }
+        if found.pairs.isEmpty, !isRoot {
+            throw ToolError("there is no v2 key or directory \(path.shellText)")
+        }
+        let (file, unreadable, expiring) = file(of: found, isLossy: isLossy)
+        try ToolOutput.writeWhole(file.bytes)
+        let omissions =
+            unreadable.map { ($0, V2UndoKeys.notUTF8) }
+            + expiring.map { ($0, "it is an empty directory with a TTL") }
+        var notes = omissions.map { Bytes(skipped($0, $1).bytes).text }.joined()
+        notes += "\(file.keys.pairs.count) exported at index \(found.revision)\n"
+        if case let count = file.keys.pairs.values.count(where: { $0.lease != 0 }), count > 0 {
+            notes += "With a TTL, which import skips: \(count)\n"
+        }
+        if !file.directories.isEmpty {
+            notes += "Directories without keys to import, which only import --v2 creates: "
+            notes += "\(file.directories.count)\n"
+        }
+        if isRoot || found.pairs.keys.contains(where: \.namesV2Directory) {
+            notes += "Hidden keys are skipped, because no list shows names that begin with _. "
+            notes += "Export each by its own path.\n"
+        }
+        ToolOutput.writeError(notes)
+        if !unreadable.isEmpty {
+            throw ToolError(
+                "keys that are not exported, because of their bytes: \(unreadable.count)")
+        }
+    }
+
+    /// Returns the file for the nodes of a listing, the keys whose bytes the member has replaced,
+    /// and the empty directories with a TTL. The file lists a permanent directory only if it has no
+    /// permanent content, from which an import would create it.
+    static func file(of found: KeySet, isLossy: Bool)
+        -> (file: KeyFile, unreadable: [Bytes], expiring: [Bytes])
+    {
+        var file = KeyFile(keys: KeySet(revision: found.revision))
+        var (unreadable, expiring): ([Bytes], [Bytes]) = ([], [])
+        let pairs = found.pairs.values.sorted { $0.key < $1.key }
+        // The nodes of a directory follow it in this order, so they are seen before it.
+        var (next, nextPermanent) = (Bytes.empty, Bytes.empty)
+        for pair in pairs.reversed() {
+            let isDirectory = pair.key.namesV2Directory
+            let content = pair.lease == 0 ? nextPermanent : next
+            next = pair.key
+            if pair.lease == 0 { nextPermanent = pair.key }
+            if isDirectory, content.prefix(pair.key.count) == pair.key { continue }
+            if isLossy, !pair.key.isUTF8 || !pair.value.isUTF8 {
+                unreadable.append(pair.key)
+            } else if !isDirectory {
+                file.keys.pairs[pair.key] = pair
+            } else if pair.lease == 0 {
+                file.directories.append(pair.key)
+            } else {
+                expiring.append(pair.key)
+            }
+        }
+        file.directories.reverse()
+        return (file, unreadable.reversed(), expiring.reversed())
+    }
+
+    // MARK: Import
+
+    /// Writes the keys of a file through the v2 API.
+    ///
+    /// - Throws: after that, if some names do not fit into a tree.
+    static func `import`(_ file: KeyFile, _ invocation: ToolInvocation) async throws(ToolError) {
+        let (wanted, omissions) = nodes(of: file)
+        for (key, reason) in omissions { skipped(key, reason).print() }
+        if let first = wanted.pairs.keys.min(), let last = wanted.pairs.keys.max() {
+            let shared = zip(first.array, last.array).prefix { $0 == $1 }.map(\.0)
+            let end = first == last ? first.count : shared.lastIndex(of: V2UndoKeys.slash) ?? 0
+            let keys = try await V2UndoKeys(
+                try await CommandSettings(invocation), path: first.prefix(end), isTransfer: true)
+            try await Restoration(
+                keys: keys, wanted: wanted, purpose: .fileImport, keepsNew: true,
+                invocation: invocation
+            ).run()
+        }
+        if !omissions.isEmpty {
+            throw ToolError("keys whose names the v2 API cannot store: \(omissions.count)")
+        }
+    }
+
+    /// Returns the content of a file as `V2UndoKeys` names it, and the keys that a tree cannot
+    /// have. A key gets a slash at its start if it lacks one, and is never renamed otherwise.
+    static func nodes(of file: KeyFile) -> (wanted: KeySet, omissions: [Omission]) {
+        let slash = V2UndoKeys.slash
+        var wanted = KeySet()
+        var omissions: [Omission] = []
+        var parents: Set<Bytes> = []
+        let pairs = file.keys.pairs.values + file.directories.map { KeyValue(key: $0) }
+        for var pair in pairs.sorted(by: { $0.key < $1.key }) {
+            let name = pair.key
+            if name.array.first != slash { pair.key = Bytes([slash] + name.array) }
+            if pair.key.count == 1 || PathCleaning.cleaned(pair.key) != pair.key {
+                omissions.append((name, "a v2 path has no empty name, and no name . or .."))
+            } else if pair.key.namesV2Directory, !pair.value.isEmpty {
+                omissions.append((name, "it ends with a slash, and a v2 directory has no value"))
+            } else if pair.key != name, file.keys.pairs[pair.key] != nil {
+                omissions.append((name, "the file also has it with a slash at its start"))
+            } else {
+                wanted.pairs[pair.key] = pair
+                for end in 1..<pair.key.count where pair.key[end] == slash && pair.lease == 0 {
+                    parents.insert(pair.key.prefix(end))
+                }
+            }
+        }
+        for key in parents.sorted() where wanted.pairs.removeValue(forKey: key) != nil {
+            omissions.append((key, "other keys need a directory with its name"))
+        }
+        return (wanted, omissions)
+    }
+}
