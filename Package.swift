@@ -139,8 +139,8 @@ folder(
             "EtcdReplica",
             [
                 "Bolt", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
-                "EtcdMembership", "EtcdProto", "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft",
-                "RuntimeCore", deque, logging,
+                "EtcdMembership", "EtcdProto", "EtcdStateMachine", "EtcdV2Store", "EtcdWAL",
+                "Protobuf", "Raft", "RuntimeCore", deque, logging,
             ]),
         module(
             "EtcdRequests",

@@ -31,6 +31,8 @@ package struct WallTime: Comparable, Hashable, Sendable {
 
     package init(unixNanoseconds: Int64) { self.unixNanoseconds = unixNanoseconds }
 
+    package var unixMilliseconds: Int64 { unixNanoseconds / 1_000_000 }
+
     package static func < (left: WallTime, right: WallTime) -> Bool {
         left.unixNanoseconds < right.unixNanoseconds
     }

@@ -17,6 +17,7 @@ extension Message {
         if let snapshot { size += ProtobufSize.field(9, count: snapshot.encodedSize) }
         if !context.isEmpty { size += ProtobufSize.field(12, count: context.count) }
         if vote != 0 { size += ProtobufSize.field(13, vote) }
+        if !outages.isEmpty { size += ProtobufSize.field(1001, count: outages.count) }
         return size
     }
 
@@ -49,6 +50,7 @@ extension Message {
         if !context.isEmpty { output.appendField(12, context) }
         // Releases before 3.6 do not know this field and never need it.
         if vote != 0 { output.appendField(13, vote) }
+        if !outages.isEmpty { output.appendField(1001, outages) }
     }
 
     /// Decodes a Raft message. Its entry data, context and snapshot are slices of `bytes`.
@@ -78,6 +80,7 @@ extension Message {
             case 11: message.rejectHint = LogIndex(try reader.unsigned())
             case 12: message.context = try reader.bytes()
             case 13: message.vote = try reader.unsigned()
+            case 1001: message.outages = try reader.bytes()
             default: try reader.skip()
             }
         }

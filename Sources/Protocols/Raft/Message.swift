@@ -146,6 +146,9 @@ package struct Message: Sendable, Equatable {
     /// In a heartbeat and its response, the ReadIndex round. In a vote request, the mark of a
     /// leadership transfer or of an early election.
     package var context: Bytes
+    /// In a heartbeat of etcd-swift, the leader's `V2Outages`. This core does not use the field,
+    /// and etcd skips it.
+    package var outages = Bytes.empty
 
     package init(
         _ kind: Kind, to: MemberID = .none, from: MemberID = .none, term: Term = 0,

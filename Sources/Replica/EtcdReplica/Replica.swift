@@ -47,6 +47,8 @@ package struct ReplicaConfiguration: Sendable {
     package var memory = MemoryShares.unlimited
     /// Receives the applied entries; `nil` without an archive.
     package var archive: ArchiveBuffer?
+    /// Without this file, a member does not know how long it was down.
+    package var outageFile: OutageFile?
 
     package init(
         name: String, clientURLs: [String], heartbeatMilliseconds: UInt64 = 100,
@@ -204,9 +206,10 @@ package final class Replica: Sendable {
                 maxLearners: configuration.maxLearners, name: configuration.name,
                 clientURLs: configuration.clientURLs,
                 electionMilliseconds: configuration.electionMilliseconds,
+                heartbeatMilliseconds: configuration.heartbeatMilliseconds,
                 slowApplyMilliseconds: configuration.slowApplyMilliseconds,
                 snapshotDirectory: configuration.snapshotDirectory,
-                compaction: configuration.compaction),
+                compaction: configuration.compaction, outageFile: configuration.outageFile),
             start: ApplyRole.Start(
                 index: snapshot.index, term: snapshot.term, confState: snapshot.confState),
             v2State: v2State, v3: v3, members: members, registry: registry, status: status,

@@ -189,6 +189,8 @@ package enum ApplyInput: Sendable {
     indirect case scrubbed(ScrubPass, nanoseconds: UInt64)
     /// A read has met corruption in the WAL, so the next pass of the scrub should begin now.
     case scrubNow
+    /// The write of the `OutageFile` has ended.
+    case outagesSaved
     /// The fsyncs of a database commit are finished.
     case databaseSynced(CommitSync)
     /// Replace the v2 keys of all members by those of this member, which must be the leader.

@@ -50,6 +50,9 @@ package final class ReplicaStatus: Sendable {
     private let predecessorValue = Locked<Predecessor?>(nil)
     private let partingTermValue = Atomic<UInt64>(0)
     private let followerLagsValue = Locked<[FollowerLag]>([])
+    private let commitsUntilValue = Atomic<UInt64>(0)
+    private let ownOutagesValue = Locked(Bytes.empty)
+    private let leaderOutagesValue = Locked<Bytes?>(nil)
     let revocations = PendingRevocations()
     package let retention = WALRetention()
     /// For each follower without v2 keys, the number of consecutive snapshots that have failed.
@@ -87,6 +90,22 @@ package final class ReplicaStatus: Sendable {
         raftState == .leader
             && now.nanoseconds < leadsUntilValue.load(ordering: .sequentiallyConsistent)
     }
+    /// Returns whether this member leads a quorum that commits its entries.
+    func commits(at now: Instant) -> Bool {
+        raftState == .leader && !isStorageFull
+            && now.nanoseconds < commitsUntilValue.load(ordering: .sequentiallyConsistent)
+    }
+
+    /// The encoded `V2Outages` for this member's heartbeats. The apply role sets them.
+    var ownOutages: Bytes {
+        get { ownOutagesValue.withLock { $0 } }
+        set { ownOutagesValue.withLock { $0 = newValue } }
+    }
+
+    /// Returns the outages in the leader's last heartbeat; `nil` if none have arrived since the
+    /// last call.
+    func takeLeaderOutages() -> Bytes? { leaderOutagesValue.withLock { $0.take() } }
+
     /// The last time at which all three roles were known to make progress; `nil` before the first
     /// tick. Normally it is the last tick of the consensus role. If work is waiting for the WAL
     /// role or the apply role, it is the time when that wait began.
@@ -294,6 +313,12 @@ package final class ReplicaStatus: Sendable {
     func publish(leadsUntil instant: Instant) {
         leadsUntilValue.store(instant.nanoseconds, ordering: .sequentiallyConsistent)
     }
+
+    func publish(commitsUntil instant: Instant) {
+        commitsUntilValue.store(instant.nanoseconds, ordering: .sequentiallyConsistent)
+    }
+
+    func publish(leaderOutages: Bytes) { leaderOutagesValue.withLock { $0 = leaderOutages } }
 
     func publish(applied: LogIndex) {
         appliedValue.store(applied.rawValue, ordering: .sequentiallyConsistent)

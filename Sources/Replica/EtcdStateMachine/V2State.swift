@@ -28,6 +28,7 @@ package final class V2State: Sendable {
     private let writable = Atomic<Bool>(true)
     private let bareRequest = Atomic<UInt64>(0)
     private let keysEntry = Atomic<UInt64>(0)
+    private let lastExpiry = Locked<WallTime?>(nil)
     private let unreadable = Atomic<Bool>(false)
     private let lowered = Atomic<Bool>(false)
     private let size = Atomic<Int>(0)
@@ -63,6 +64,10 @@ package final class V2State: Sendable {
     func noteKeysEntry(at index: LogIndex) {
         keysEntry.store(index.rawValue, ordering: .sequentiallyConsistent)
     }
+
+    /// Returns the time in the last entry that expires keys, unless it has been returned before.
+    package func takeLastExpiry() -> WallTime? { lastExpiry.withLock { $0.take() } }
+    func noteExpiry(upTo time: WallTime) { lastExpiry.withLock { $0 = time } }
 
     /// Whether the store contains keys or users, or the Raft log contains a `V2KeysEntry`.
     package var isInUse: Bool {
@@ -220,6 +225,7 @@ package final class V2State: Sendable {
 
     package var currentIndex: UInt64 { content.read { $0.store.currentIndex } }
     package var statistics: V2Statistics { content.read { $0.store.statistics } }
+    package var keyTotals: (count: Int, bytes: Int) { content.read { $0.store.keyTotals } }
     package var watcherCount: Int { content.read { $0.store.watcherCount } }
 
     /// The body of `/v2/stats/store`.

@@ -73,13 +73,13 @@ extension V2Store {
         let node = result(of: change, on: old)
         root.put(node, at: change.path)
         var view =
-            node?.view(now: change.time)
+            node?.view(now: change.time, ttlMin: 0)
             ?? V2NodeView(
                 key: change.path, isDirectory: old?.isDirectory == true, modifiedIndex: 0,
                 createdIndex: old?.createdIndex ?? 0)
         view.modifiedIndex = currentIndex
         let event = V2Event(
-            action: change.action, node: view, previous: old?.view(now: change.time),
+            action: change.action, node: view, previous: old?.view(now: change.time, ttlMin: 0),
             storeIndex: currentIndex, isRefresh: change.isRefresh)
         history.append(event, bytesMax: historyBytesMax)
         if !event.isRefresh { hub.notify(event, removed: node == nil ? old : nil) }

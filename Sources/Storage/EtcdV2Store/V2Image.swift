@@ -20,14 +20,31 @@ package struct V2Image: Sendable {
     /// The approximate size of the saved store.
     package var savedBytes: Int { V2Store.savedBytes(of: root, history) }
 
-    /// Returns the time up to which `count` nodes expire, or `time` if that is earlier.
-    package func expiration(ofFirst count: Int, until time: WallTime) -> WallTime {
-        var root = root
-        for _ in 1..<count {
-            guard let node = root.firstExpired(at: time) else { break }
-            root.put(nil, at: node.path)
+    /// When the next node expires; `nil` if none has a TTL.
+    package var nextExpiration: WallTime? { root.nextExpiration }
+
+    /// The time for `V2Store.deleteExpired`, and whether more nodes may be due after that time.
+    package typealias Expiry = (time: WallTime, isPartial: Bool)
+
+    /// Returns the time up to which `count` nodes expire, or `time` if that is earlier. It ends
+    /// before the first node that is held, and is `nil` if no node expires up to it.
+    ///
+    /// - Parameter isHeld: receives the expiration and the modified index of a node.
+    package func expiry(
+        ofFirst count: Int, until time: WallTime, isHeld: (WallTime, UInt64) -> Bool
+    ) -> Expiry? {
+        var (rest, left, end) = (root, count, time)
+        while let node = rest.firstExpired(at: end), let expiration = node.expiration {
+            if isHeld(expiration, node.modifiedIndex) {
+                end = WallTime(unixNanoseconds: expiration.unixNanoseconds - 1)
+                break
+            }
+            // Nodes with the same expiration go together, so none of them may be held.
+            left -= 1
+            if left == 0 { end = expiration }
+            rest.put(nil, at: node.path)
         }
-        return min(root.nextExpiration ?? time, time)
+        return root.firstExpired(at: end) == nil ? nil : (end, left <= 0)
     }
 
     /// Returns the saved store in one piece, identical to etcd's unless the history is very large.

@@ -28,11 +28,14 @@ struct V2Node: Sendable {
         var bytes = 0
         /// The earliest expiration, in nanoseconds of Unix time; `never` if there is none.
         var expiration = never
+        /// How many of the `count` nodes are files.
+        var files: Int32 = 0
 
         static let never = Int64.max
 
         mutating func add(_ other: Totals) {
             count += other.count
+            files += other.files
             checksum &+= other.checksum
             bytes += other.bytes
             expiration = min(expiration, other.expiration)
@@ -70,7 +73,7 @@ struct V2Node: Sendable {
         totals = Totals(
             count: 1, checksum: Self.extend(Self.extend(0, with: path), with: self.value),
             bytes: V2Store.nodeBytes + path.escapedCount + name.bytes.escapedCount
-                + self.value.escapedCount)
+                + self.value.escapedCount, files: value == nil ? 0 : 1)
     }
 
     private init(group items: [V2Node]) {
@@ -210,6 +213,7 @@ struct V2Node: Sendable {
     private mutating func replace(_ before: Totals, by after: Totals) {
         let wasEarliest = before.expiration == totals.expiration
         totals.count -= before.count
+        totals.files -= before.files
         totals.checksum &-= before.checksum
         totals.bytes -= before.bytes
         totals.add(after)
@@ -227,11 +231,16 @@ struct V2Node: Sendable {
 
 extension V2Node {
     /// Returns the node with its value and `levels` levels of visible children.
-    func view(now: WallTime, levels: Int = 0, showsHidden: Bool = false) -> V2NodeView {
+    ///
+    /// - Parameter ttlMin: the TTL of a node whose expiry is late or held. Responses omit a TTL of
+    ///   0, so reads show 1; otherwise a client would take the node for a permanent one.
+    func view(now: WallTime, levels: Int = 0, showsHidden: Bool = false, ttlMin: Int64 = 1)
+        -> V2NodeView
+    {
         var view = V2NodeView(
             key: path, value: isDirectory ? nil : value, isDirectory: isDirectory,
             expiration: expiration,
-            ttl: expiration.map { V2Store.secondsLeft(until: $0, from: now) } ?? 0,
+            ttl: expiration.map { max(ttlMin, V2Store.secondsLeft(until: $0, from: now)) } ?? 0,
             modifiedIndex: modifiedIndex, createdIndex: createdIndex)
         if levels > 0, !items.isEmpty {
             view.nodes.reserveCapacity(childCount)

@@ -15,6 +15,12 @@ extension V2Store {
     /// The approximate size of the saved store.
     package var savedBytes: Int { Self.savedBytes(of: root, history) }
 
+    /// The number of the clients' keys, without directories, and their approximate saved size.
+    package var keyTotals: (count: Int, bytes: Int) {
+        guard let keys = root.child(V2Name(Bytes("1"))), !keys.items.isEmpty else { return (0, 0) }
+        return (Int(keys.totals.files), keys.totals.bytes)
+    }
+
     /// About how much memory the nodes take. Each node counts once more than in its saved size,
     /// because the arrays of the tree may be half empty.
     package var memoryBytes: Int {

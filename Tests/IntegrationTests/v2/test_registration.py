@@ -3,6 +3,7 @@ watcher sees the key expire, but never before the deadline of the last refresh, 
 
 import datetime
 import multiprocessing
+import os
 import time
 
 import pytest
@@ -119,3 +120,35 @@ def test_service_and_leader_fail_together(cluster):
     leader.start().wait_ready()
     for member in cluster.members:
         assert member.get("/services/both", "?quorum=true").json()["errorCode"] == 100
+
+
+@pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does not hold expiry back")
+def test_outage_does_not_count(cluster):
+    """All members are down for longer than the TTL. Then the leadership moves, too."""
+    ttl, first = 4, cluster.leader()
+    began = time.time()
+    for name in ("live", "dead"):
+        assert first.put(f"/outage/{name}", "x", ttl=str(ttl)).status == 201
+    for member in cluster.members:
+        harness.eventually(lambda: os.path.exists(f"{member.data_dir}/member/outages"), 20, "the file of outages")
+    for member in cluster.members:
+        member.kill()
+    time.sleep(2 * ttl)
+    for member in cluster.members:
+        member.start()
+    leader = cluster.leader()
+    held = "holding back the expiry of v2 keys"
+    harness.eventually(lambda: held in leader.current_log(), 20, "the message about the outage")
+    message = next(each for each in harness.json_lines(leader.current_log()) if held in each["msg"])
+    assert message["outage"] != "unknown"
+    successor = cluster.followers()[0]
+    assert leader.gateway("maintenance/transfer-leadership", targetID=str(int(successor.id(), 16))).status == 200
+    # That is longer than the interval of the expiry.
+    time.sleep(1)
+    assert [node["ttl"] for node in successor.get("/outage", "?quorum=true").json()["node"]["nodes"]] == [1, 1]
+    refresh = {"ttl": "600", "refresh": "true", "prevExist": "true"}
+    assert successor.request("PUT", successor.key("/outage/live"), form=refresh).status == 200
+    with Watch(successor, "/outage", "&recursive=true", timeout=120) as watch:
+        event = watch.event()
+    assert (event["action"], event["node"]["key"]) == ("expire", "/outage/dead")
+    assert "ttl" not in event["prevNode"] and time.time() > began + 3 * ttl

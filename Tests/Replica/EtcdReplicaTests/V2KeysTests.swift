@@ -54,14 +54,12 @@ struct V2KeysTests {
 
     @Test("expired keys are deleted by an entry that etcd ignores")
     func expiration() throws {
-        var member = V2Member()
-        member.apply(.version37)
+        var member = V2Member.serving()
         let expired = V2Request(
             method: .put, path: Bytes("/1/a"),
             expiration: ManualClock.start.wall.unixNanoseconds - 1)
         member.apply(.v2Keys(.request(expired)))
-        member.lead(in: 1)
-        #expect(try proposals(run(&member.role, at: 1_000)).contains("entry"))
+        #expect(try proposals(run(&member.role, at: 100)).contains("entry"))
         #expect(member.value("a") != nil)
         member.apply(
             .v2Keys(
@@ -73,13 +71,11 @@ struct V2KeysTests {
 
     @Test("the leader proposes an expiration at the deadline, and the next one 500 ms later")
     func timeOfExpiration() throws {
-        var member = V2Member()
-        member.apply(.version37)
+        var member = V2Member.serving()
         let deadline = ManualClock.start.advanced(byMilliseconds: 2_000).wall.unixNanoseconds
         let expiring = V2Request(method: .put, path: Bytes("/1/a"), expiration: deadline)
         member.apply(.v2Keys(.request(expiring)))
-        member.lead(in: 1)
-        let times = try [1_900, 2_000, 2_400, 2_500].filter { (time: UInt64) in
+        let times = try stride(from: 100, through: 2_500, by: 100).filter { (time: UInt64) in
             try proposals(run(&member.role, at: time)).contains("entry")
         }
         #expect(times == [2_000, 2_500])
@@ -87,8 +83,7 @@ struct V2KeysTests {
 
     @Test("very many expired keys are deleted in parts, without a pause between them")
     func partsOfExpiration() throws {
-        var member = V2Member()
-        member.apply(.version37)
+        var member = V2Member.serving()
         let (count, now) = (PeriodicProposals.expiriesPerEntry, ManualClock.start.wall)
         member.apply(
             (1...count + 10).map { number in
@@ -97,15 +92,14 @@ struct V2KeysTests {
                     expiration: now.unixNanoseconds - Int64(number))
                 return .v3(.v2Keys(.request(request)), at: LogIndex(UInt64(number) + 1))
             })
-        member.lead(in: 1)
-        var outputs = run(&member.role, at: 1_000)
+        var outputs = run(&member.role, at: 100)
         var expired: [UInt64] = []
         while case .consensus(.propose(let proposal))? = outputs.last(where: {
             (try? proposals([$0])) == ["entry"]
         }), case .normal(let data) = proposal.payload {
             let index = member.fixture.replica.status.applied.next
             outputs = run(
-                &member.role, at: 1_000, [.entries([Entry(term: 1, index: index, data: data)])])
+                &member.role, at: 100, [.entries([Entry(term: 1, index: index, data: data)])])
             expired.append(member.state.statistics.expireCount)
         }
         #expect(expired == [UInt64(count), UInt64(count + 10)])

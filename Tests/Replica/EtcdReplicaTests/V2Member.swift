@@ -66,6 +66,15 @@ struct V2Member {
         fixture.replica.status.publish(term: term, committed: LogIndex(UInt64(log.count)))
     }
 
+    /// Returns the leader of a cluster of version 3.7, which has a quorum.
+    static func serving() -> V2Member {
+        var member = V2Member()
+        member.lead(in: 1)
+        member.fixture.replica.status.publish(commitsUntil: Instant(nanoseconds: .max))
+        member.apply(.version37)
+        return member
+    }
+
     /// Stops the member, and starts it again with another Raft log if one is given.
     mutating func restart(log: [Entry]? = nil) {
         send(.stop)

@@ -3,6 +3,7 @@
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdMVCC
+import EtcdMembership
 import EtcdProto
 import EtcdReplica
 import EtcdStateMachine
@@ -30,6 +31,18 @@ extension SimulatedCluster {
         default: break
         }
         return moment
+    }
+
+    /// Plants bugs in a message between members.
+    func sabotage(_ message: Message) -> Message {
+        var message = message
+        guard plan.mutation == .forgetsOutages || plan.mutation == .inventsOutages,
+            message.kind == .heartbeat, let known = try? V2Outages(decoding: message.outages)
+        else { return message }
+        var sent = V2Outages()
+        if plan.mutation == .forgetsOutages { sent.serve(at: known.servedUntil) }
+        message.outages = sent.encoded
+        return message
     }
 
     /// Plants bugs in the proposals that the consensus role of an etcd-swift member receives.
@@ -104,6 +117,14 @@ extension SimulatedCluster {
         _ outputs: inout [ApplyOutput], of member: SimulatedMember,
         _ process: SimulatedMember.Process
     ) {
+        if plan.mutation == .countsOutages, process.replica.status.raftState == .leader,
+            case let now = member.clock.now(), process.v2State.nextExpiration <= now.wall
+        {
+            let expiry = V2Request(method: .expireKeys, time: now.wall.unixNanoseconds)
+            let data = expiry.entry(in: process.replica.members.clusterRelease)
+            let expires = now.monotonic.advanced(byMilliseconds: 1_000)
+            outputs.append(.consensus(.propose(Proposal(data, expires: expires))))
+        }
         for position in outputs.indices {
             switch outputs[position] {
             case .consensus(var input) where plan.mutation == .expiresEarly:

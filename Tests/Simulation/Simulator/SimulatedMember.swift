@@ -297,6 +297,7 @@ final class SimulatedMember {
         configuration.snapshotCatchUpEntries = plan.catchUpEntries
         configuration.memory = memory
         configuration.archive = plan.backups?.archiveBytes.map(ArchiveBuffer.init)
+        configuration.outageFile = OutageFile(path: Self.directory.outages, in: disk)
         configuration.preVote = plan.preVote
         configuration.leaderPriority = plan.leadership?.priority(of: number) ?? 0
         configuration.strictReconfigCheck = false

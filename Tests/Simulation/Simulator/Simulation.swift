@@ -126,6 +126,7 @@ package struct Simulation {
         try settle()
         try checkLeadershipSettles()
         try checkLeaseTimes()
+        try checkRegistry()
         try checkCatchingUp()
         try workload.checkLinearizable()
         try kv.checkLinearizable()
@@ -347,9 +348,9 @@ package struct Simulation {
     }
 
     mutating func wait(
-        until limit: UInt64, _ complaint: String, _ isDone: (Simulation) -> Bool
+        until limit: UInt64, _ complaint: String, _ isDone: (Simulation) throws -> Bool
     ) throws {
-        while !isDone(self) {
+        while try !isDone(self) {
             guard cluster.time.now < limit, try stepQuietly(until: limit) else {
                 throw Violation(description: complaint + describeMembers())
             }

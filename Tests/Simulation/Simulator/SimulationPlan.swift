@@ -76,6 +76,13 @@ package enum Mutation: String, Sendable, CaseIterable {
     case readsNoEntries
     /// The entries of a closed log are dropped from memory, but still read from the WAL.
     case sendsClosedEntries
+    /// The leader expires v2 keys by its clock alone, so an outage counts against them.
+    case countsOutages
+    /// Heartbeats lack the leader's outages, so its successor holds no v2 keys for them.
+    case forgetsOutages
+    /// Heartbeats do not say until when the leader has served, so each election holds v2 keys for a
+    /// minute.
+    case inventsOutages
 }
 
 /// The v3 part of a run. Most options are disabled in most runs.
@@ -277,6 +284,15 @@ package struct SimulationPlan: Sendable {
             && mailboxCapacity == nil && latencyMicrosecondsMax + diskMicrosecondsMax <= 100_000
     }
 
+    /// Whether the run ends with `checkRegistry`, which has the same assumption.
+    var interruptsRegistry: Bool {
+        clientCount > 0 && usesTTL && !clockJumps && hasOneLineage && corruption == nil
+            && [nil, .countsOutages, .forgetsOutages, .inventsOutages].contains(mutation)
+            && leadership == nil
+            && releases.kind != .mixed && lossOneIn == 0 && mailboxCapacity == nil
+            && latencyMicrosecondsMax + diskMicrosecondsMax <= 100_000
+    }
+
     /// Draws the options that are left out of runs with a `Mutation`, so that only the planted bug
     /// can fail those runs.
     private mutating func drawRareOptions(_ random: inout RandomSource) {
@@ -357,6 +373,9 @@ package struct SimulationPlan: Sendable {
             kv.clients = 0
             kv.watchers = 0
         case .expiresEarly?, .skipsAnEntry?, .readsWithoutBarrier?, nil: break
+        case .countsOutages?, .forgetsOutages?, .inventsOutages?:
+            lossOneIn = 0
+            kv.disableClients()
         case .writesBareRequests?, .staysWritable?, .keepsStaleKeys?:
             releases = ReleasePlan.drawMixed(&random)
             snapshotCount = 10

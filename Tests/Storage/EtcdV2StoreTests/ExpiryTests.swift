@@ -8,11 +8,11 @@ import Testing
 @Suite("Expiry", .oneAtATime)
 struct ExpiryTests {
     @Test(
-        "the remaining seconds are rounded up",
+        "the remaining seconds are rounded up, and a key that is overdue shows one second",
         arguments: [
             (time(10), time(0), Int64(10)), (time(10), time(0, nanoseconds: 1), 10),
-            (time(10), time(9, nanoseconds: 999_999_999), Int64(1)), (time(10), time(10), 0),
-            (time(10), time(10, nanoseconds: 1), 0), (time(10), time(13), -3),
+            (time(10), time(9, nanoseconds: 999_999_999), Int64(1)), (time(10), time(10), 1),
+            (time(10), time(10, nanoseconds: 1), 1), (time(10), time(13), 1),
             (WallTime(unixNanoseconds: .max), WallTime(unixNanoseconds: .min), 9_223_372_036),
         ] as [(WallTime, WallTime, Int64)])
     func rounding(expiration: WallTime, now: WallTime, seconds: Int64) throws {
@@ -69,7 +69,7 @@ struct ExpiryTests {
             events[0].json
                 == #"{"action":"expire","node":{"key":"/d","dir":true,"modifiedIndex":7,"#
                 + #""createdIndex":3},"prevNode":{"key":"/d","dir":true,"#
-                + #""expiration":"2023-11-14T22:13:21Z","ttl":-2,"#
+                + #""expiration":"2023-11-14T22:13:21Z","#
                 + #""modifiedIndex":3,"createdIndex":3}}"#)
         #expect(store.nextExpiration == time(9))
     }

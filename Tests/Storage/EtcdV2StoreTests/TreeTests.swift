@@ -93,8 +93,25 @@ struct TreeTests {
     func firstExpirations() throws {
         let store = V2Store()
         for second: Int64 in [5, 1, 4, 2, 3] { try store.put("/\(second)", expires: time(second)) }
-        let times = [1, 3, 5, 9].map { store.image.expiration(ofFirst: $0, until: time(4)) }
-        #expect(times == [time(1), time(3), time(4), time(4)])
+        let times = [1, 3, 5, 9].map {
+            store.image.expiry(ofFirst: $0, until: time(4)) { _, _ in false }
+        }
+        #expect(times.map(\.?.time) == [time(1), time(3), time(4), time(4)])
+        #expect(times.map(\.?.isPartial) == [true, true, false, false])
+    }
+
+    @Test("an expiry ends before the first node that is held, also among nodes of one time")
+    func heldExpirations() throws {
+        let store = V2Store()
+        for (name, second) in [("a", 1), ("b", 2), ("c", 2), ("d", 3)] as [(String, Int64)] {
+            try store.put("/\(name)", expires: time(second))
+        }
+        func expiry(of count: Int, holding index: UInt64) -> Int64? {
+            store.image.expiry(ofFirst: count, until: time(4)) { $1 == index }?.time.unixNanoseconds
+        }
+        #expect(expiry(of: 9, holding: 1) == nil)
+        #expect(expiry(of: 9, holding: 4) == time(3).unixNanoseconds - 1)
+        #expect(expiry(of: 2, holding: 3) == time(2).unixNanoseconds - 1)
     }
 
     @Test("a change that does not fit the store is rejected")

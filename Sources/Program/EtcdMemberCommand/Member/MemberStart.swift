@@ -185,12 +185,13 @@ struct MemberStart: AdmissionHost {
         var configuration = ReplicaConfiguration(config, release: member.release)
         configuration.refusesSnapshots = admission.local.record.conflict != nil
         if config.backup?.archiveNanoseconds != nil { configuration.archive = ArchiveBuffer() }
+        let files = PosixFileSystem()
+        configuration.outageFile = OutageFile(path: DataDirectory(config).outages, in: files)
         let replica = Replica(
             configuration: configuration,
             localID: member.localID, clusterID: member.clusterID,
             snapshot: member.snapshot.metadata, v2State: v2State, v3: member.v3,
             cluster: member.snapshot.cluster, clock: clock, logger: logger)
-        let files = PosixFileSystem()
         let transport = PeerTransport(
             settings: PeerTransport.Settings(
                 localID: member.localID, clusterID: member.clusterID,

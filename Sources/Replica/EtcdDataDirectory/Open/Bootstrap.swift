@@ -31,6 +31,8 @@ package struct DataDirectory: Sendable, Hashable {
     package var restoreDownload: String { "\(root)/restore.part" }
     /// The file of `Timeline`.
     package var times: String { "\(root)/member/times" }
+    /// The path of the `OutageFile`.
+    package var outages: String { "\(root)/member/outages" }
     /// The file of `BackupRecord`.
     var backupRecord: String { "\(root)/member/backup-line" }
 

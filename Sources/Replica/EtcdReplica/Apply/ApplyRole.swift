@@ -21,25 +21,31 @@ package struct ApplyRole: Role {
         package var name: String
         package var clientURLs: [String]
         package var electionMilliseconds: UInt64
+        var heartbeatMilliseconds: UInt64
         /// Applying a request that takes longer is logged as a warning.
         package var slowApplyMilliseconds: UInt64
         /// The directory of received databases.
         package var snapshotDirectory: String
         package var compaction: AutoCompactor.Mode
+        var outageFile: OutageFile?
 
         package init(
             snapshotCount: UInt64, maxLearners: Int, name: String, clientURLs: [String],
-            electionMilliseconds: UInt64, slowApplyMilliseconds: UInt64 = 100,
-            snapshotDirectory: String = "", compaction: AutoCompactor.Mode = .off
+            electionMilliseconds: UInt64, heartbeatMilliseconds: UInt64 = 100,
+            slowApplyMilliseconds: UInt64 = 100,
+            snapshotDirectory: String = "", compaction: AutoCompactor.Mode = .off,
+            outageFile: OutageFile? = nil
         ) {
             self.snapshotCount = snapshotCount
             self.maxLearners = maxLearners
             self.name = name
             self.clientURLs = clientURLs
             self.electionMilliseconds = electionMilliseconds
+            self.heartbeatMilliseconds = heartbeatMilliseconds
             self.slowApplyMilliseconds = slowApplyMilliseconds
             self.snapshotDirectory = snapshotDirectory
             self.compaction = compaction
+            self.outageFile = outageFile
         }
 
         /// The timeout of the proposals that the member makes by itself.
@@ -65,7 +71,7 @@ package struct ApplyRole: Role {
     /// many entries, so that other threads see the progress of a long run. Replies are not sent
     /// earlier: like all outputs, they are routed when the whole run has ended.
     private static let entriesPerGroup = 256
-    private static let checkMilliseconds: UInt64 = 100
+    static let checkMilliseconds: UInt64 = 100
 
     let settings: Settings
     let v2State: V2State
@@ -100,6 +106,7 @@ package struct ApplyRole: Role {
     private var heldOpenings: [ReplyAddress] = []
     var replies = ReplyBatches()
     private var periodicProposals: PeriodicProposals
+    private var outages: OutageMonitor
     private var v3Proposals: V3Proposals
     private var watchStreams: WatchStreams
     var compaction: CompactionSchedule
@@ -150,6 +157,7 @@ package struct ApplyRole: Role {
         self.databases = databases
         periodicProposals = PeriodicProposals(
             localID: members.localID, ids: ids, settings: settings)
+        outages = OutageMonitor(of: v2State, status: status, settings: settings, logger: logger)
         v3Proposals = V3Proposals(
             for: v3, status: status, ids: ids, settings: settings, clock: clock)
         watchStreams = WatchStreams(of: v3)
@@ -204,8 +212,11 @@ package struct ApplyRole: Role {
     /// Executes the periodic tasks, every `checkMilliseconds`.
     private mutating func check(_ now: ClockReading, _ outputs: inout [ApplyOutput]) {
         nextCheck = now.monotonic.advanced(byMilliseconds: ApplyRole.checkMilliseconds)
+        let peerLacksKeys = members.list.contains { peers?.v2Keys(of: $0.id) == .unsupported }
+        outages.check(now, appliedTerm: appliedTerm, peerLacksKeys: peerLacksKeys, &outputs)
         periodicProposals.check(
-            now: now, v2State: v2State, members: members, status: status, &outputs)
+            now: now, v2State: v2State, outages: outages, members: members, status: status, &outputs
+        )
         for peer in snapshotRequests.takeRejected(now: now.monotonic) {
             outputs.append(.consensus(.snapshotSent(peer, succeeded: false)))
         }
@@ -319,6 +330,8 @@ package struct ApplyRole: Role {
         case .scrubbed(let pass, let nanoseconds):
             if hasFailed { return }
             scrubbing.take(pass, nanoseconds: nanoseconds, now.monotonic, &snapshots)
+        case .outagesSaved:
+            outages.finishSave(now.monotonic)
         case .scrubNow:
             scrubbing.restart()
         case .compactionHashed(let hash):
@@ -370,7 +383,9 @@ package struct ApplyRole: Role {
         outputs.append(.consensus(.applied(appliedIndex)))
         closeEntriesOfEtcd(&outputs)
         releaseReads()
-        periodicProposals.continueExpiry(now, v2State, members, status, &outputs)
+        periodicProposals.continueExpiry(now, v2State, outages, members, status, &outputs)
+        // The first key with a TTL must not wait for the next check.
+        outages.saveIfDue(now.monotonic, &outputs)
         saveIfDue(now.monotonic, &outputs)
     }
 
@@ -383,6 +398,7 @@ package struct ApplyRole: Role {
         var failure: String?
         for entry in entries {
             precondition(entry.index == appliedIndex.next, "Entries must be applied in order.")
+            if entry.term > appliedTerm { outages.begin(entry.term, at: now.wall) }
             recorder?.willApply(entry)
             switch applier.apply(entry, &collected) {
             case .none: break

@@ -98,7 +98,7 @@ package struct ConsensusRole: Role, ~Copyable {
         node.limitUncommitted(toBytes: waitingBytesMax)
         for input in inputs {
             if case .propose(let proposal) = input, case .normal(let data) = proposal.payload {
-                take(proposal, data, &outputs)
+                take(proposal, data, now.monotonic, &outputs)
             } else {
                 // All other inputs keep their order relative to the proposals before them.
                 proposeBatch(&outputs)
@@ -139,9 +139,9 @@ package struct ConsensusRole: Role, ~Copyable {
     private var takesProposals: Bool { node.takesProposals && !(node.isLeader && isBacklogFull) }
 
     private mutating func take(
-        _ proposal: Proposal, _ data: Bytes, _ outputs: inout [ConsensusOutput]
+        _ proposal: Proposal, _ data: Bytes, _ now: Instant, _ outputs: inout [ConsensusOutput]
     ) {
-        guard held.isEmpty, takesProposals,
+        guard held.isEmpty, takesProposals, node.isLeader || now < proposal.expires,
             proposal.forwarding == .allowed
                 || (node.isLeader && proposal.forwarding == .leaderOnly(node.term))
         else { return hold(proposal, &outputs) }
@@ -166,6 +166,9 @@ package struct ConsensusRole: Role, ~Copyable {
                     node.step(message)
                     noteAcknowledgement(message)
                     noteTransfer(message)
+                    if !message.outages.isEmpty, message.term == node.term {
+                        status.publish(leaderOutages: message.outages)
+                    }
                     if node.hasLostEntries { status.abstains = true }
                 }
             }
@@ -288,6 +291,10 @@ package struct ConsensusRole: Role, ~Copyable {
         if let instant = tickMonitor.tick(now, leads: leads) {
             status.publish(leadsUntil: instant)
         }
+        status.publish(
+            commitsUntil: tickMonitor.commitsUntil(
+                now, leads: node.leadsQuorum(within: tickMonitor.serviceTicks), commit: node.commit,
+                lastIndex: writes.lastIndex))
         // After a pause of the process, missed ticks are skipped. A burst of ticks would look like
         // a lost leader, although its messages are waiting in the mailbox.
         nextTick = now.advanced(byMilliseconds: settings.tickMilliseconds)
@@ -353,9 +360,13 @@ package struct ConsensusRole: Role, ~Copyable {
 
     /// Passes a proposal that a follower has forwarded to the Raft core, or queues it. It must not
     /// be dropped, because the follower waits for the result and does not send it again.
+    ///
+    /// The exception is a leader that was replaced while it was frozen. Its follower has given the
+    /// proposal up, and an old refresh of a v2 key would undo the newer ones.
     private mutating func take(
         forwarded message: Message, _ now: Instant, _ outputs: inout [ConsensusOutput]
     ) {
+        if !node.isLeader, tickMonitor.hasJustResumed(at: now) { return }
         if takesProposals, !message.proposesConfChange { return node.step(message) }
         let expires = now.advanced(byMilliseconds: Limits.requestTimeoutMilliseconds)
         hold(Proposal(id: 0, payload: .forwarded(message), expires: expires), &outputs)

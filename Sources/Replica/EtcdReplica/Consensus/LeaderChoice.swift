@@ -135,6 +135,7 @@ struct LeaderChoice {
         var result = messages
         for place in result.indices where result[place].hasCandidacy {
             result[place].vote = candidacy.field
+            if result[place].kind == .heartbeat { result[place].outages = status.ownOutages }
         }
         return result
     }

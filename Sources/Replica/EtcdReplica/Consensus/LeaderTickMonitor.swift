@@ -1,5 +1,6 @@
 //  Decides how long a leader may be trusted without a ReadIndex round.
 
+import Raft
 import RuntimeCore
 
 /// Decides until when a leader may assume that it still leads. Late ticks show that the member was
@@ -19,14 +20,31 @@ struct LeaderTickMonitor {
     private let doubtMilliseconds: UInt64
     /// The number of ticks within which a quorum must have responded for the leader to be trusted.
     let quorumTicks: Int
+    /// The same for clients to count as served. It does not grow with the election timeout, because
+    /// the TTLs of keys do not either.
+    let serviceTicks: Int
     private var lastTick: Instant?
+    /// The first tick after the last pause of more than two election timeouts.
+    private var resumedAt: Instant?
     private var doubtsUntil: Instant?
+    private let electionMilliseconds: UInt64
+    /// The commit index, and the last tick at which it had advanced or no entry waited behind it.
+    private var progress = (commit: LogIndex(0), at: Instant(nanoseconds: 0))
 
     init(tickMilliseconds: UInt64, electionTicks: Int) {
         let election = tickMilliseconds * UInt64(electionTicks)
         trustMilliseconds = max(3 * tickMilliseconds, election / 2)
         doubtMilliseconds = 2 * election
+        electionMilliseconds = election
         quorumTicks = min(electionTicks - 3, electionTicks / 2)
+        serviceTicks = max(2, Int(300 / tickMilliseconds))
+    }
+
+    /// Returns whether this member has just returned from a long pause, so that the messages which
+    /// it reads now may be very old.
+    func hasJustResumed(at now: Instant) -> Bool {
+        lastTick.map { now > $0.advanced(byMilliseconds: doubtMilliseconds) } == true
+            || resumedAt.map { now < $0.advanced(byMilliseconds: doubtMilliseconds) } == true
     }
 
     /// Records a tick.
@@ -39,8 +57,25 @@ struct LeaderTickMonitor {
             // Messages that other members have sent during the pause may still be in flight.
             doubtsUntil = now.advanced(byMilliseconds: doubtMilliseconds)
         }
+        if let lastTick, now > lastTick.advanced(byMilliseconds: doubtMilliseconds) {
+            resumedAt = now
+        }
         lastTick = now
         if let doubtsUntil, now < doubtsUntil { return nil }
         return leads ? now.advanced(byMilliseconds: trustMilliseconds) : nil
+    }
+
+    /// Returns the time until which clients can be expected to write through this leader. It is not
+    /// after `now` without a quorum, or if no entry has been committed for an election timeout
+    /// although some wait, as when the disks of the followers hang. Call it at each tick.
+    mutating func commitsUntil(_ now: Instant, leads: Bool, commit: LogIndex, lastIndex: LogIndex)
+        -> Instant
+    {
+        if commit != progress.commit || commit >= lastIndex { progress = (commit, now) }
+        // After a long pause, the first responses show whether this member still leads.
+        let knowsQuorum = resumedAt.map { now >= $0.advanced(byMilliseconds: 300) } ?? true
+        let commits =
+            leads && knowsQuorum && now < progress.at.advanced(byMilliseconds: electionMilliseconds)
+        return commits ? now.advanced(byMilliseconds: trustMilliseconds) : now
     }
 }

@@ -37,13 +37,13 @@ struct PeriodicProposals {
     }
 
     mutating func check(
-        now: ClockReading, v2State: V2State, members: MemberDirectory, status: ReplicaStatus,
-        _ outputs: inout [ApplyOutput]
+        now: ClockReading, v2State: V2State, outages: OutageMonitor, members: MemberDirectory,
+        status: ReplicaStatus, _ outputs: inout [ApplyOutput]
     ) {
         // A member that has lost entries would not receive its proposals back in this term.
         guard status.leader != .none, !status.hasLostEntries else { return }
         announce(now, members, &outputs)
-        endTTLs(now, v2State, members, status, &outputs)
+        endTTLs(now, v2State, outages, members, status, &outputs)
     }
 
     /// Proposes this member's name and client URLs until they have been applied. Waits until the
@@ -75,22 +75,23 @@ struct PeriodicProposals {
 
     /// Proposes the next part of a large expiry, as soon as the last one has been applied.
     mutating func continueExpiry(
-        _ now: ClockReading, _ v2State: V2State, _ members: MemberDirectory,
-        _ status: ReplicaStatus, _ outputs: inout [ApplyOutput]
+        _ now: ClockReading, _ v2State: V2State, _ outages: OutageMonitor,
+        _ members: MemberDirectory, _ status: ReplicaStatus, _ outputs: inout [ApplyOutput]
     ) {
         guard let time = partialExpiry, v2State.nextExpiration > time else { return }
         partialExpiry = nil
         lastSync = nil
-        endTTLs(now, v2State, members, status, &outputs)
+        endTTLs(now, v2State, outages, members, status, &outputs)
     }
 
     /// Expires v2 keys. When the TTL of a key has ended, the leader proposes its current time, at
     /// most twice a second. Every member then deletes the keys that expire up to that time, so all
     /// members delete the same keys, and none early. If very many keys have expired, it proposes an
-    /// earlier time first, so that clients are served between the parts.
+    /// earlier time first, so that clients are served between the parts. After an outage, it
+    /// proposes no time that would delete a key which the outage holds.
     private mutating func endTTLs(
-        _ now: ClockReading, _ v2State: V2State, _ members: MemberDirectory,
-        _ status: ReplicaStatus, _ outputs: inout [ApplyOutput]
+        _ now: ClockReading, _ v2State: V2State, _ outages: OutageMonitor,
+        _ members: MemberDirectory, _ status: ReplicaStatus, _ outputs: inout [ApplyOutput]
     ) {
         guard status.raftState == .leader else { return }
         if let last = lastSync,
@@ -98,10 +99,11 @@ struct PeriodicProposals {
         {
             return
         }
-        guard v2State.nextExpiration <= now.wall, v2State.isWritable else { return }
+        guard v2State.isWritable,
+            let (time, isPartial) = outages.expiry(ofFirst: Self.expiriesPerEntry, now: now.wall)
+        else { return }
         lastSync = now.monotonic
-        let time = v2State.image.expiration(ofFirst: Self.expiriesPerEntry, until: now.wall)
-        partialExpiry = time < now.wall ? time : nil
+        partialExpiry = isPartial ? time : nil
         var request = V2Request(method: .expireKeys, time: time.unixNanoseconds)
         if members.clusterRelease.hasV2KeysEntries {
             let entry = InternalRaftRequest(

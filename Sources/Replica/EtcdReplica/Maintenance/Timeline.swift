@@ -93,7 +93,7 @@ package final class Timeline: Sendable {
     ///   because the end of an idle period is saved together with the next revision.
     @discardableResult
     package func observe(_ revision: Int64, at now: ClockReading) -> Bool {
-        let time = max(1, now.wall.unixNanoseconds / 1_000_000)
+        let time = max(1, now.wall.unixMilliseconds)
         let offset = time - Int64(now.monotonic.nanoseconds / 1_000_000)
         return state.withLock { state in
             if let last = state.marks.last {

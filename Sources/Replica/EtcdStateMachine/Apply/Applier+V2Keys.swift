@@ -79,6 +79,9 @@ extension Applier {
     private func apply(
         _ request: V2Request, at index: LogIndex, _ replies: inout ReplyBatches
     ) {
+        if request.method == .expireKeys {
+            v2State.noteExpiry(upTo: WallTime(unixNanoseconds: request.time))
+        }
         let keys = v2State.status
         guard index > keys.index else { return }
         if !keys.isCurrent { v3.effects?.noteUnknown() }

@@ -97,7 +97,7 @@ package struct DisputeCheck {
     /// Returns whether a transaction passes the permission checks that every member of every
     /// release makes: those of the comparisons, the deletes and the keys of the puts at its top
     /// level.
-    private func passesOldestChecks(_ request: TxnRequest) -> Bool {
+    package func passesOldestChecks(_ request: TxnRequest) -> Bool {
         let checked = (request.success + request.failure).compactMap { operation -> RequestOp? in
             switch operation.request {
             case .put(let put): RequestOp(request: .put(PutRequest(key: put.key)))
@@ -213,5 +213,5 @@ package struct TxnTraits {
 }
 
 extension RequestOp {
-    fileprivate var isRange: Bool { if case .range = request { true } else { false } }
+    package var isRange: Bool { if case .range = request { true } else { false } }
 }

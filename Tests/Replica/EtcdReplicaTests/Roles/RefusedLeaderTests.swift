@@ -101,6 +101,20 @@ struct RefusedLeaderTests {
         #expect(bench.settle([.peerRefused(3)]).sent.isEmpty)
     }
 
+    @Test("a leader that was replaced while it was frozen forwards nothing that is old")
+    func frozenLeader() {
+        bench.lead()
+        bench.tick()
+        let expires = bench.now.monotonic.advanced(byMilliseconds: 7_000)
+        bench.tick(afterMilliseconds: 20_000)
+        bench.receive(Message(.heartbeat, from: 3, term: bench.status.term.next))
+        let forwarded = Message(
+            .propose, to: 1, from: 2, entries: [Entry(term: 0, index: 0, data: Bytes("old"))])
+        let own = Proposal(id: 6, payload: .normal(Bytes("old")), expires: expires)
+        let outputs = bench.settle([.messages([forwarded]), .propose(own), propose(7)])
+        #expect(outputs.sent.flatMap(\.entries).map(\.data) == [Bytes("p7")])
+    }
+
     @Test("no proposal fails after a transfer, because the old leader forwards them")
     func transfer() {
         forward()

@@ -42,6 +42,7 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case leaseRequestToDeposedLeader = "lease requests to a leader that was deposed in a pause"
     case leaderChangeOfLease = "transfers of leadership while a lease ran out"
     case handedOverLeases = "handovers of remaining lease TTLs"
+    case outageOfRegistry = "long outages while v2 keys ran out"
     case peerHash = "hashes for a corruption check"
     case comparedCompaction = "compactions that all members have compared"
     case gracefulStop = "graceful stops"

@@ -9,7 +9,7 @@ import RuntimeCore
 extension SimulatedCluster {
     func send(_ message: Message, from member: SimulatedMember) {
         var bytes: [UInt8] = []
-        message.encode(into: &bytes)
+        sabotage(message).encode(into: &bytes)
         let delay = 1_000 * UInt64(20 + random.below(plan.latencyMicrosecondsMax))
         if message.kind == .vote, message.context == Bytes("CampaignEarly") {
             occurrences[.earlyElection] += 1
