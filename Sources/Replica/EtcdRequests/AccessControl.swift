@@ -152,6 +152,16 @@ package final class AccessControl: Sendable {
         return denied
     }
 
+    /// Returns whether the oldest releases of etcd would let the caller execute a transaction.
+    package func passesOldestChecks(_ request: TxnRequest, _ context: CallContext) -> Bool {
+        guard case .success(let info) = authInfo(context) else { return false }
+        var reads = request
+        reads.success.removeAll { !$0.isRange }
+        reads.failure.removeAll { !$0.isRange }
+        return DisputeCheck(replica.v3, sender: info).passesOldestChecks(request)
+            && permissionError(of: .txn(reads), context) == nil
+    }
+
     // MARK: Open streams
 
     /// Returns the permit for a stream whose caller has just passed its permission check.

@@ -18,29 +18,30 @@ package struct AuthLog: Sendable {
         .authFailed, .noPasswordUser, .invalidToken, .revisionOld, .permissionDenied, .userEmpty,
     ]
 
+    package let lockedOut: LockedOutClients
     private let logger: Logger
     private let auth: AuthStore
 
     init(_ replica: Replica) {
         logger = replica.logger
         auth = replica.v3.auth
+        lockedOut = LockedOutClients(logger: logger, clock: replica.clock)
     }
 
-    /// Logs the error of a v3 call if it concerns the caller's credentials or permissions.
+    /// Logs the error of a v3 call that concerns the caller's credentials or permissions.
     ///
     /// - Parameters:
-    ///   - message: the text of the error that the client receives.
+    ///   - error: one of `denials`.
     ///   - user: the name of the caller, or the name in its Authenticate request.
     ///   - write: the method and the keys of the request; `nil` for a read. As in etcd, a denied
     ///     read is not logged, because health checks and proxies send such reads all the time.
     package func callFailed(
-        _ message: String, from remote: String, user: @autoclosure () -> String,
+        _ error: AuthError, from remote: String, user: @autoclosure () -> String,
         write: @autoclosure () -> String?
     ) {
-        guard let error = AuthLog.denials.first(where: { $0.text == message }) else { return }
         let user = user()
         // etcd logs the errors of its auth store, which have another prefix.
-        var fields = ["user": user, "error": message.replacing("etcdserver:", with: "auth:")]
+        var fields = ["user": user, "error": error.text.replacing("etcdserver:", with: "auth:")]
         if error == .authFailed || error == .noPasswordUser {
             if error == .authFailed, auth.user(user) != nil {
                 log(.info, "invalid password", ["user-name": user], remote)

@@ -296,7 +296,9 @@ struct ClusterSurvey: Sendable {
 
     /// Returns a new client, which the caller must close.
     func connect(_ endpoints: [String]) -> Client {
-        Client(settings.with(endpoints: endpoints), tls: tls, loop: loop)
+        var settings = settings.with(endpoints: endpoints)
+        settings.isProbe = true
+        return Client(settings, tls: tls, loop: loop)
     }
 }
 

@@ -39,6 +39,7 @@ struct Coverage {
         let revision = measured.members.compactMap(\.status?.header?.revision).max() ?? 0
         let keys = measured.keyCount.map { "\(counted($0, "v3 key")) " } ?? ""
         return "ID \(clusterID), \(keys)at revision \(revision)"
+            + (measured.v2KeysText.map { ", \($0)" } ?? "")
     }
 
     /// Records a missing check without which the cluster is not called healthy.

@@ -92,6 +92,8 @@ struct DiagnosisReport {
             "healthy": isHealthy?.description ?? "null", "findings": array(list),
             "quorum": quorum, "clusterID": coverage.clusterID.map(quoted),
             "keys": measured.keyCount?.description,
+            "v2Keys": measured.v2Keys?.count.description,
+            "v2Bytes": measured.v2Keys?.bytes.description,
             "keysCompared": coverage.hasComparedKeys.description,
             "checked": array(coverage.checked.map(quoted)),
             "notChecked": array(coverage.unchecked.map(quoted)),

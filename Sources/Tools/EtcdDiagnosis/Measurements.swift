@@ -203,6 +203,24 @@ struct Measurements: Sendable {
         directorySpace ?? members.compactMap(Space.init).max { $0.share < $1.share }
     }
 
+    /// The number and the size of the v2 keys on the member that has applied the most entries;
+    /// `nil` if no member reports them, as with etcd.
+    var v2Keys: (count: Int, bytes: Int)? {
+        let applied = "etcd_server_proposals_applied_total"
+        let readings = members.compactMap(\.metrics?.latest).filter {
+            $0["etcd_swift_v2_keys"] != nil
+        }
+        return readings.max { $0[applied] ?? 0 < $1[applied] ?? 0 }.map {
+            (Int($0["etcd_swift_v2_keys"] ?? 0), max(0, Int($0["etcd_swift_v2_keys_bytes"] ?? 0)))
+        }
+    }
+
+    /// Such as `30 v2 keys (5 KiB)`; `nil` if none are known.
+    var v2KeysText: String? {
+        guard let (count, bytes) = v2Keys, count > 0 else { return nil }
+        return "\(counted(count, "v2 key")) (\(SizeText.text(bytes)))"
+    }
+
     func title(of member: UInt64) -> String {
         members.first { $0.id == member }?.title ?? String(member, radix: 16)
     }
@@ -220,16 +238,23 @@ struct Space: Sendable {
     var keys: Int64
     /// Whether the database file shrinks by itself, which it does in etcd-swift but not in etcd.
     var shrinks: Bool
+    /// The size of the v2 keys; 0 if it is not known.
+    var v2Bytes: Int64 = 0
 
     /// Once a database uses this fraction of its quota, `diagnose` examines what occupies the
     /// space. The value is just above one half, where automatic compaction in the mode `quota`
     /// begins.
     static let watchedShare = 0.55
 
+    /// From this fraction on, the database counts as almost full.
+    static let fullShare = 0.8
+
     var share: Double { quota > 0 ? Double(used) / Double(quota) : 0 }
 
     /// Whether most records are old versions of keys.
-    var isMostlyHistory: Bool { history >= max(100, 10 * keys) }
+    var isMostlyHistory: Bool { history >= max(100, 10 * keys) && !isMostlyV2 }
+    /// Whether the v2 keys take most of the space. The database may have two copies of them.
+    var isMostlyV2: Bool { Double(v2Bytes) > 0.45 * Double(inUse) }
 
     var text: String {
         "\(SizeText.text(Int(used))) of \(SizeText.text(Int(quota))) (\(Int(share * 100)) %)"
@@ -253,6 +278,7 @@ extension Space {
         self.init(
             used: shrinks ? status.dbSizeInUse : status.dbSize, inUse: status.dbSizeInUse,
             quota: quota, revision: revision, history: revision - Int64(max(0, compacted)),
-            keys: Int64(metrics?.value("etcd_debugging_mvcc_keys_total") ?? 0), shrinks: shrinks)
+            keys: Int64(metrics?.value("etcd_debugging_mvcc_keys_total") ?? 0), shrinks: shrinks,
+            v2Bytes: Int64(metrics?.value("etcd_swift_v2_keys_bytes") ?? 0))
     }
 }

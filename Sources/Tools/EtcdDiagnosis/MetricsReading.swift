@@ -16,6 +16,17 @@ struct MetricsReading: Sendable {
         func above(_ bound: String) -> Double { count - (buckets[bound] ?? count) }
     }
 
+    /// The rejected calls of one method that older releases of etcd may permit.
+    struct Lockout: Sendable {
+        let method: String
+        /// A raw value of `LockedOutClients.Reason`.
+        let reason: String
+        var count = 0
+        /// The address of the last client, and the time in seconds since 1970; `nil` if the client
+        /// has recovered.
+        var last: (client: String, time: Int)?
+    }
+
     private var values: [String: Double] = [:]
     private var bounds: [String: [String: Double]] = [:]
     /// The release of etcd-swift; `nil` for a member that runs etcd.
@@ -47,6 +58,7 @@ struct MetricsReading: Sendable {
     private(set) var storedMemory: [String: Int] = [:]
     /// The members that have raised NOSPACE because their memory is full.
     private(set) var membersWithoutMemory: Set<UInt64> = []
+    private(set) var lockouts: [Lockout] = []
     /// How often the member has received the call Status, which few clients make.
     private(set) var statusCalls: Double?
 
@@ -106,6 +118,14 @@ struct MetricsReading: Sendable {
             guard let member = id("member_id") else { break }
             if label("kind") == "received" { followerLags[member]?.rates?.received = Int(value) }
             if label("kind") == "written" { followerLags[member]?.rates?.written = Int(value) }
+        case "etcd_swift_locked_out_calls_total":
+            guard let method = label("method"), let reason = label("reason") else { break }
+            lockouts.append(Lockout(method: method, reason: reason, count: Int(value)))
+        case "etcd_swift_locked_out_timestamp_seconds":
+            let place = lockouts.firstIndex {
+                $0.method == label("method") && $0.reason == label("reason")
+            }
+            if let place { lockouts[place].last = (label("client") ?? "", Int(value)) }
         case "grpc_server_started_total" where label("grpc_method") == "Status": statusCalls = value
         case "etcd_server_id": memberID = id("server_id")
         case "etcd_server_version": serverVersion = label("server_version")
@@ -165,6 +185,11 @@ struct MemberMetrics: Sendable {
     func rate(_ names: String...) -> Double {
         guard let name = names.first(where: { latest[$0] != nil }), seconds > 0 else { return 0 }
         return max(0, (latest[name] ?? 0) - (earlier[name] ?? 0)) / seconds
+    }
+
+    /// Returns the increase of a counter between the two readings, such as `3 in 2 s`.
+    func increaseText(_ name: String) -> String {
+        "\(Int((rate(name) * seconds).rounded())) in \(max(1, Int(seconds))) s"
     }
 
     /// Returns the observations of a histogram between the two readings if there are at least

@@ -41,6 +41,13 @@ def test_overview(visit, member, language, texts):
     assert page.evaluate("document.documentElement.scrollWidth") == 360
 
 
+def test_overview_counts_v2_keys(start, visit):
+    member = start()
+    for name in ("a/b", "c"):
+        member.put(f"/{name}", "x" * 1_000_000)
+    visit(member).wait_text("v2 keys: 2 (1.9 MB) · v3 keys: 0")
+
+
 def test_browser_is_led_to_the_console(browser, member):
     with contextlib.closing(Page(browser, member.client + "/")) as page:
         page.wait_text("The cluster is healthy")

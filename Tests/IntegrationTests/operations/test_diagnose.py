@@ -314,12 +314,65 @@ def test_unused_leases(member):
 
 
 def test_kept_watches(member):
-    requests = [{"create_request": {"key": b"w%d" % number}} for number in range(1_000)]
+    """Many watches are a leak only while their number grows."""
+    requests = [{"create_request": {"key": b"w%d" % number}} for number in range(1_200)]
+    stopped = threading.Event()
+
+    def leak():
+        while not stopped.wait(0.02):
+            stream.send(requests[0])
+
     with Client(member.client) as client, client.stream("Watch", *requests) as stream:
         for _ in requests:
             assert stream.next().created
-        found = diagnose("--endpoints", member.client)["watch-leak"]
-    assert "1000 watches on 1 streams" in found["evidence"]
+        harness.eventually(lambda: b"mvcc_watcher_total 1200\n" in member.request("GET", "/metrics").body,
+                           20, "the count")
+        assert "watch-leak" not in diagnose("--endpoints", member.client)
+        thread = threading.Thread(target=leak)
+        thread.start()
+        try:
+            found = diagnose("--endpoints", member.client)["watch-leak"]
+        finally:
+            stopped.set()
+            thread.join()
+    assert re.search(r"watches on 1 stream, [1-9]\d* more per second", found["evidence"])
+
+
+def test_v2_keys_and_clients_that_are_locked_out(start):
+    member = start(flags=["--enable-v2", *CHEAP_PASSWORDS])
+    for name in ("a/b", "a/_c", "d"):
+        member.put(f"/{name}", "x" * 10_000)
+    with Client(member.client) as client:
+        done(client.call("UserAdd", name="app", password="secret"))
+        done(client.call("RoleAdd", name="app"))
+        done(client.call("RoleGrantPermission", name="app", perm={"permType": "WRITE", "key": b"k"}))
+        done(client.call("UserGrantRole", user="app", role="app"))
+    enable_auth(member)
+    # The command's own attempts lock out no client.
+    diagnosis.report("--endpoints", member.client)
+
+    def call(path, token="", **fields):
+        headers = [("Authorization", token)] if token else []
+        return member.request("POST", f"/v3/{path}", json_body=fields, headers=headers)
+
+    assert call("kv/lease/leases", "expired.1").status != 200
+    token = call("auth/authenticate", name="app", password="secret").json()["token"]
+    for _ in range(300):
+        assert call("maintenance/status").status != 200
+    assert call("cluster/member/list", "expired.1").status != 200
+    assert call("kv/compaction", token, revision="1").status != 200
+    assert call("kv/txn", token, success=[{"request_put": {"key": "aw==", "prev_kv": True}}]).status != 200
+    # Every release of etcd rejects these.
+    assert call("kv/txn", token, success=[{"request_range": {"key": "aw=="}}]).status != 200
+    assert call("kv/put", key="aw==").status != 200
+
+    report = diagnosis.report("--endpoints", member.client, "--user", "root:secret")
+    found = {each["summary"].split()[5]: each for each in report["findings"] if each["name"] == "clients-locked-out"}
+    assert {method: each["evidence"].split(",")[0] for method, each in found.items()} == {
+        "Status": "300 calls", "MemberList": "1 call", "Compact": "1 call", "Txn": "1 call"}
+    assert "from 127.0.0.1" in found["Status"]["evidence"] and "the role root" in found["Compact"]["step"]
+    assert member.log().count('"method":"Status"') == 1
+    assert report["v2Keys"] == 3 and 30_000 < report["v2Bytes"] < 32_000
 
 
 def test_polling(member):

@@ -62,7 +62,8 @@ OTHERS = {
         etcd_debugging_mvcc_db_compaction_last etcd_debugging_mvcc_current_revision
         etcd_debugging_mvcc_compact_revision etcd_debugging_mvcc_total_put_size_in_bytes
         etcd_debugging_store_watchers process_virtual_memory_bytes etcd_swift_version
-        etcd_swift_slow_disk_seconds etcd_swift_v2_keys_writable etcd_grpc_proxy_cache_hits_total
+        etcd_swift_slow_disk_seconds etcd_swift_v2_keys_writable etcd_swift_v2_keys
+        etcd_swift_v2_keys_bytes etcd_grpc_proxy_cache_hits_total
         etcd_grpc_proxy_cache_keys_total etcd_grpc_proxy_cache_misses_total
         etcd_grpc_proxy_watchers_coalescing_total process_virtual_memory_max_bytes""",
     "histogram": """etcd_server_apply_duration_seconds etcd_server_range_duration_seconds

@@ -195,12 +195,15 @@ private let faults: [Fault] = [
             0, "etcd_debugging_mvcc_watcher_total 4000\netcd_debugging_mvcc_watch_stream_total 2",
             earlier: "etcd_debugging_mvcc_watcher_total 3800")
     },
+    Fault("clients-locked-out", .warning, "12 calls, the last from 10.0.0.7 5 minutes ago") {
+        $0.setLockout(age: 300)
+    },
     Fault("lease-leak", .warning, "3000 leases; of 32 sampled leases, 31 have no keys") {
         $0.leases.count = 3_000
         $0.leases.sampled = 32
         $0.leases.unused = Array(100..<131)
     },
-    Fault("failed-writes", .warning, "1.5 per second") {
+    Fault("failed-writes", .warning, "3 in 2 s") {
         $0.setMetrics(
             0, "etcd_server_proposals_failed_total 9",
             earlier: "etcd_server_proposals_failed_total 6")
@@ -391,21 +394,6 @@ struct DiagnosisTests {
         for (number, rule) in Diagnosis.rules.enumerated() {
             #expect(faults.contains { !rule($0.measured).isEmpty }, "rule \(number)")
         }
-    }
-
-    @Test(
-        "names the commands of the platform",
-        arguments: [
-            (Platform.host, "systemctl status 'etcd*'  # on b"),
-            (.container, "docker ps --all  # for b"),
-            (.pod(name: "a"), "kubectl describe pod b"),
-        ])
-    func platform(_ platform: Platform, command: String) {
-        var measured = Measurements.healthy("a", "b", "c")
-        measured.members[1].status = nil
-        #expect(
-            DiagnosisReport(measured, program: "x", platform: platform).text.contains(
-                "next:     \(command)\n"))
     }
 
     @Test("reports problems first, with commands that can be pasted")

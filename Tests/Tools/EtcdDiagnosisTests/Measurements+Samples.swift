@@ -84,6 +84,16 @@ extension Measurements {
         setMetrics(0, "etcd_swift_catch_up_entries{\(labels)} 6000\n" + rates.joined())
     }
 
+    /// Lets the first member report calls of Status without a token, the last `age` seconds ago.
+    mutating func setLockout(age: Int) {
+        let labels = #"method="Status",reason="no_user""#
+        setMetrics(
+            0,
+            "etcd_swift_locked_out_calls_total{\(labels)} 12\n"
+                + "etcd_swift_locked_out_timestamp_seconds{\(labels),client=\"10.0.0.7\"} "
+                + "\(now - age)")
+    }
+
     /// Gives a member hourly backups, and one more metric of them.
     mutating func setBackups(_ place: Int, _ sample: String = "", age: Int = 60) {
         let samples = ["interval_seconds 3600", "newest_timestamp_seconds \(now - age)", sample]

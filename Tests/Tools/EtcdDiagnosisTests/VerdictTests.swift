@@ -164,4 +164,68 @@ struct VerdictTests {
             #expect(Set(inside) == [" "])
         }
     }
+
+    @Test("no summary contradicts its evidence")
+    func summaries() {
+        func summaries(_ change: (inout Measurements) -> Void) -> [String] {
+            var measured = Measurements.healthy()
+            change(&measured)
+            return Diagnosis.findings(in: measured).map(\.summary)
+        }
+        func steady(_ page: String) -> [String] {
+            summaries { $0.setMetrics(0, page, earlier: page) }
+        }
+        let mvcc = "etcd_debugging_mvcc"
+        #expect(steady("\(mvcc)_watcher_total 1200\n\(mvcc)_watch_stream_total 1") == [])
+        #expect(
+            steady("\(mvcc)_watcher_total 200000\n\(mvcc)_watch_stream_total 1")
+                == ["clients of a keep very many watches"])
+        #expect(steady("etcd_server_slow_apply_total 500") == ["a has executed requests slowly"])
+        #expect(summaries { $0.setLockout(age: Measurements.day) } == [])
+        #expect(
+            summaries { $0.setCatchUp(step: "entries", problem: "none", received: 1_000) }
+                == ["b is behind the leader"])
+        #expect(
+            summaries { $0.alarms = [AlarmMember(memberID: 2, alarm: .nospace)] }
+                == ["writes fail: the alarm NOSPACE of b is still active"])
+        #expect(
+            summaries {
+                $0.members[0].status?.dbSize = 8 << 30
+                $0.setMetrics(0, #"etcd_swift_disk_available_bytes{directory="data"} 6e9"#)
+            } == ["the disk of a has no room for a second copy of the database"])
+        // The v2 keys fill this database, and not its history.
+        #expect(
+            summaries {
+                $0.members[0].status?.dbSizeInUse = 60 << 20
+                $0.setMetrics(0, "\(mvcc)_keys_total -1997\netcd_swift_v2_keys_bytes 5e7")
+            } == [])
+    }
+
+    @Test("names the v2 keys of the member that has applied the most entries")
+    func v2Keys() {
+        var measured = Measurements.healthy()
+        for (place, (applied, keys)) in [(7, 900), (9, 300)].enumerated() {
+            measured.setMetrics(
+                place,
+                "etcd_server_proposals_applied_total \(applied)\netcd_swift_v2_keys \(keys)\n"
+                    + "etcd_swift_v2_keys_bytes 2.62e8")
+        }
+        let report = DiagnosisReport(measured, program: "x")
+        #expect(report.text.contains("2000 v3 keys at revision 5000, 300 v2 keys (262 MB)\n"))
+    }
+
+    @Test(
+        "names the commands of the platform",
+        arguments: [
+            (Platform.host, "systemctl status 'etcd*'  # on b"),
+            (.container, "docker ps --all  # for b"),
+            (.pod(name: "a"), "kubectl describe pod b"),
+        ])
+    func platform(_ platform: Platform, command: String) {
+        var measured = Measurements.healthy("a", "b", "c")
+        measured.members[1].status = nil
+        #expect(
+            DiagnosisReport(measured, program: "x", platform: platform).text.contains(
+                "next:     \(command)\n"))
+    }
 }

@@ -177,9 +177,11 @@ export function overview() {
                 leader: hexadecimal(statuses.find((each) => Number(each.leader))?.leader),
                 committed: Math.max(0, ...statuses.map((each) => Number(each.raftIndex ?? 0))),
             };
-            const { keys, revision, watchers } = samples.latest;
+            const { keys, v2Keys, v2Bytes, revision, watchers } = samples.latest;
             detail.textContent = [
-                t('Keys: {0}', number(keys)),
+                ...v2Keys
+                    ? [t('v2 keys: {0} ({1})', number(v2Keys), size(v2Bytes)), t('v3 keys: {0}', number(keys))]
+                    : [t('Keys: {0}', number(keys))],
                 t('Revision: {0}', number(revision)),
                 t('Watchers: {0}', number(watchers)),
             ].join(' · ');

@@ -15,6 +15,8 @@ const gauges = {
     etcd_debugging_mvcc_keys_total: 'keys',
     etcd_debugging_mvcc_current_revision: 'revision',
     etcd_debugging_mvcc_watcher_total: 'watchers',
+    etcd_swift_v2_keys: 'v2Keys',
+    etcd_swift_v2_keys_bytes: 'v2Bytes',
     process_start_time_seconds: 'start',
 };
 

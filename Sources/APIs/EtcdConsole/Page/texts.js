@@ -232,6 +232,8 @@ const chinese = {
     'is stopping': '正在停止',
     'time unknown': '时间未知',
     'v2 keys': 'v2 键',
+    'v2 keys: {0} ({1})': 'v2 键：{0}（{1}）',
+    'v3 keys: {0}': 'v3 键：{0}',
     'waits to be repaired': '等待修复',
     'waits to bootstrap the cluster': '等待组建集群',
     'waits to join': '等待加入',

@@ -23,13 +23,16 @@ package final class CallMetadata: Sendable {
     /// How many bytes of each value the console wants from a read-only transaction; `nil` for whole
     /// values.
     package let excerptBytes: Int?
+    /// The caller is `diagnose` or the console. They try calls to learn whether these are
+    /// permitted, so a rejection does not mean that a client is locked out.
+    package let isProbe: Bool
     package let connection: ConnectionInfo
 
     package init(
         token: String? = nil, requiresLeader: Bool = false, timeoutMilliseconds: UInt64? = nil,
         isFromGateway: Bool = false, clientAPIVersion: String? = nil,
         hasValidAPIVersion: Bool = true, traceparent: String? = nil, excerptBytes: Int? = nil,
-        connection: ConnectionInfo
+        isProbe: Bool = false, connection: ConnectionInfo
     ) {
         self.token = token
         self.requiresLeader = requiresLeader
@@ -39,6 +42,7 @@ package final class CallMetadata: Sendable {
         self.hasValidAPIVersion = hasValidAPIVersion
         self.traceparent = traceparent
         self.excerptBytes = excerptBytes
+        self.isProbe = isProbe
         self.connection = connection
     }
 

@@ -1,6 +1,7 @@
 //  A call of a v3 method, as seen by its service: hides the transport, and ends the call exactly
 //  once, whether the service, the client or a timeout does it.
 
+import EtcdAuth
 import EtcdHTTPServer
 package import EtcdNet
 package import EtcdProto
@@ -173,16 +174,26 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
 
     /// Logs an error that the client receives, if it concerns its credentials or permissions.
     func logIfDenied(_ status: GRPCStatus) {
-        guard let handler = endpoint.interceptor.memberStatus.permissionGate?.handler else {
-            return
-        }
+        guard let handler = endpoint.interceptor.memberStatus.permissionGate?.handler,
+            let error = AuthLog.denials.first(where: { $0.text == status.message })
+        else { return }
         func decoded() -> (any ProtobufMessage)? {
             request.flatMap { try? $0.payload.decoded(as: $0.type) }
         }
         let method = endpoint.method.name
+        if let reason = LockedOutClients.reason(
+            method: method, error,
+            passesOldestChecks: (decoded() as? TxnRequest).map {
+                handler.access.passesOldestChecks($0, context)
+            } == true), !metadata.isProbe
+        {
+            handler.authLog.lockedOut.note(method: method, reason, from: remoteAddress.withoutPort)
+            // Only a known user gets a log message for each call.
+            if reason != .noPermission { return }
+        }
         let login = request?.type == AuthenticateRequest.self ? decoded() : nil
         handler.authLog.callFailed(
-            status.message, from: remoteAddress,
+            error, from: remoteAddress,
             user: (login as? AuthenticateRequest)?.name ?? handler.access.userName(context),
             write: MethodDescriptor.reads.contains(method)
                 ? nil : "\(method) \(decoded().map(SlowCallLog.content) ?? "")")

@@ -112,7 +112,7 @@ package final class GRPCServer: GRPCServerHandler {
             clientAPIVersion: version.map { String(decoding: $0, as: UTF8.self) },
             hasValidAPIVersion: isVersionValid ?? true,
             traceparent: table.tracer == nil ? nil : fields.text(of: "traceparent"),
-            connection: connection)
+            isProbe: fields.value(of: "x-etcd-swift-probe") != nil, connection: connection)
     }
 
     private func unknown(_ fields: RequestFields) -> CallRejection {

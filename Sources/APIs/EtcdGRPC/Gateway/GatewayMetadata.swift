@@ -15,6 +15,7 @@ extension CallMetadata {
         var timeout: UInt64?
         var clientAPIVersion: String?
         var traceparent: String?
+        var isProbe = false
         for (name, value) in head.headers {
             guard name.utf8.count >= 12 else { continue }
             switch name.lowercased() {
@@ -25,6 +26,7 @@ extension CallMetadata {
             case "grpc-metadata-hasleader": requiresLeader = value == "true"
             case "grpc-metadata-client-api-version": clientAPIVersion = value
             case "grpc-metadata-traceparent": traceparent = value
+            case "x-etcd-console": isProbe = true
             default: break
             }
         }
@@ -32,7 +34,7 @@ extension CallMetadata {
             token: (plainToken ?? authorization).map(CallMetadata.withoutScheme),
             requiresLeader: requiresLeader, timeoutMilliseconds: timeout, isFromGateway: true,
             clientAPIVersion: clientAPIVersion, traceparent: traceparent,
-            excerptBytes: head.excerptBytes, connection: head.connection)
+            excerptBytes: head.excerptBytes, isProbe: isProbe, connection: head.connection)
     }
 }
 

@@ -184,7 +184,12 @@ package enum AuthService {
                 return call.fail(.unknownMethod)
             }
             switch handler.auth.token(of: login, applied: applied) {
-            case .success(let response): call.respond(response)
+            case .success(let response):
+                if !call.metadata.isProbe {
+                    let host = call.metadata.connection.remoteAddress.withoutPort
+                    handler.authLog.lockedOut.noteAuthentication(from: host)
+                }
+                call.respond(response)
             case .failure(let error): call.fail(error)
             case nil: authenticate(login, call, handler)
             }

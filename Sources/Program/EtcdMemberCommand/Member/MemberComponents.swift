@@ -156,7 +156,7 @@ struct MemberComponents: Sendable {
             metrics: MemberComponents.metricsPage(
                 replica, transport, httpMetrics, methods, backups, fileChecks,
                 handshakeCheck, audit: audit?.log, tls: tls, local: admission.local,
-                config: config),
+                lockedOut: handler.authLog.lockedOut, config: config),
             httpMetrics: httpMetrics, background: threads.responses,
             grpcHandler: GRPCServer(
                 table: methods, dispatchers: dispatchers,
@@ -212,7 +212,7 @@ struct MemberComponents: Sendable {
         _ replica: Replica, _ transport: PeerTransport, _ http: HTTPMetrics,
         _ methods: MethodRegistry, _ backups: MemberBackups?,
         _ files: FileChecks, _ handshakes: PeerHandshakeCheck, audit: AuditLog?, tls: MemberTLS,
-        local: LocalMember, config: ServerConfig
+        local: LocalMember, lockedOut: LockedOutClients, config: ServerConfig
     ) -> MetricsPage {
         MetricsPage([
             { text in
@@ -252,6 +252,7 @@ struct MemberComponents: Sendable {
                     transport, local: replica.members.localID, replica.members.snapshot,
                     into: &text)
             },
+            { text in lockedOut.write(into: &text) },
             { text in http.write(into: &text) },
             { text in methods.write(into: &text) },
             { text in replica.v3.reader.budget.write(into: &text) },

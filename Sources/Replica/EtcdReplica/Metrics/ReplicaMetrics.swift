@@ -178,6 +178,13 @@ package final class ReplicaMetrics: Sendable {
             "etcd_swift_v2_keys_writable",
             "1 if the v2 keys are writable, 0 while a member of the cluster cannot store them.",
             v2State.isWritable && !v2State.rejectsBareRequests ? 1 : 0)
+        let keys = v2State.keyTotals
+        text.gauge(
+            "etcd_swift_v2_keys", "The number of v2 keys, without directories.", Double(keys.count))
+        text.gauge(
+            "etcd_swift_v2_keys_bytes",
+            "The size of the v2 keys and directories in a snapshot, which counts for the quota.",
+            Double(keys.bytes))
         let store = v2State.statistics
         let prefix = "etcd_debugging_store_"
         // As in etcd, the totals include the failures.

@@ -53,11 +53,13 @@ extension Diagnosis {
             $0.backup("archive_lag_seconds") > 6 * $0.backup("archive_interval_seconds")
         }
         guard let first = lagging.first else { return [] }
+        let seconds = Int(first.backup("archive_lag_seconds").rounded(.up))
         return [
             Finding(
                 lagging.count == members.count ? .problem : .warning, "archive-lags",
                 "the archive lags on \(names(lagging))",
-                evidence: "the changes of the last \(Int(first.backup("archive_lag_seconds"))) s "
+                evidence:
+                    "the changes of the last \(seconds) s "
                     + "may not be restorable (etcd_swift_backup_archive_lag_seconds)",
                 step:
                     "correct the error in the log; see troubleshooting.md#archiving-failed",

@@ -34,7 +34,7 @@ extension Diagnosis {
     }
 
     /// Reports a probable leak of watches: at least 1000 on one member, with an average of at least
-    /// 100 on each stream.
+    /// 100 on each stream, and their number grows. A proxy may keep that many for good reasons.
     static let watches: Rule = { measured in
         measured.members.compactMap { member in
             guard let metrics = member.metrics,
@@ -43,11 +43,21 @@ extension Diagnosis {
                 watches >= 1_000, watches >= 100 * streams
             else { return nil }
             let growth = Int(metrics.rate("etcd_debugging_mvcc_watcher_total"))
+            let evidence = "\(Int(watches)) watches on \(counted(Int(streams), "stream"))"
+            // The number of steady watches varies a little, too.
+            if growth < 2 {
+                guard watches >= 10_000 else { return nil }
+                return Finding(
+                    .note, "many-watches", "clients of \(member.title) keep very many watches",
+                    evidence: "\(evidence) (etcd_debugging_mvcc_watcher_total)",
+                    step: "if their number grows over hours, a client never cancels them",
+                    next: .host(connections, member: member.title))
+            }
             return Finding(
                 .warning, "watch-leak",
                 "clients of \(member.title) create watches and never cancel them",
-                evidence: "\(Int(watches)) watches on \(Int(streams)) streams, "
-                    + "\(growth) more per second (etcd_debugging_mvcc_watcher_total)",
+                evidence:
+                    "\(evidence), \(growth) more per second (etcd_debugging_mvcc_watcher_total)",
                 next: .host(connections, member: member.title))
         }
     }
@@ -71,11 +81,11 @@ extension Diagnosis {
 
     static let failedProposals: Rule = { measured in
         measured.members.compactMap { member in
-            let rate = member.metrics?.rate("etcd_server_proposals_failed_total") ?? 0
-            guard rate > 0 else { return nil }
+            let name = "etcd_server_proposals_failed_total"
+            guard let metrics = member.metrics, metrics.rate(name) > 0 else { return nil }
             return Finding(
                 .warning, "failed-writes", "writes through \(member.title) fail",
-                evidence: "\(decimal(rate)) per second (etcd_server_proposals_failed_total)",
+                evidence: "\(metrics.increaseText(name)) (\(name))",
                 next: .log(member: member.title))
         }
     }
@@ -90,16 +100,13 @@ extension Diagnosis {
             guard metrics.rate(name) >= 1 || total >= max(10, minutes) && minutes > 0 else {
                 return nil
             }
+            let isNow = metrics.rate(name) > 0
             return Finding(
-                .warning, "slow-requests", "\(member.title) executes requests slowly",
-                evidence: "\(Int(total)) in \(counted(Int(minutes.rounded(.up)), "minute")), now "
-                    + "\(decimal(metrics.rate(name))) per second (\(name))",
+                .warning, "slow-requests",
+                "\(member.title) \(isNow ? "executes" : "has executed") requests slowly",
+                evidence: "\(Int(total)) in \(counted(max(1, Int(minutes.rounded(.up))), "minute"))"
+                    + (isNow ? ", now \(metrics.increaseText(name))" : "") + " (\(name))",
                 next: .log(matching: "'took too long'", member: member.title))
         }
-    }
-
-    /// Formats a number with one decimal place.
-    private static func decimal(_ number: Double) -> String {
-        "\((number * 10).rounded() / 10)"
     }
 }

@@ -13,9 +13,13 @@ extension Diagnosis {
             case .nospace where lacksMemory(alarm.memberID, measured):
                 return memoryAlarm(of: alarm.memberID, measured)
             case .nospace:
+                // etcd keeps the alarm after the space has been freed.
+                let hasRoom = measured.space.map { $0.share < Space.fullShare } ?? false
                 return Finding(
                     .problem, "no-space",
-                    "writes fail: the database of \(member) has reached its quota",
+                    hasRoom
+                        ? "writes fail: the alarm NOSPACE of \(member) is still active"
+                        : "writes fail: the database of \(member) has reached its quota",
                     evidence: "alarm NOSPACE" + usage(measured), step: compactionStep(measured),
                     next: remedy(measured))
             case .corrupt:
@@ -210,7 +214,7 @@ extension Diagnosis {
 
     /// Reports a database near its quota. From 95 % on, one of the next writes can raise the alarm.
     static let fullDatabase: Rule = { measured in
-        guard let space = measured.space, space.share >= 0.8,
+        guard let space = measured.space, space.share >= Space.fullShare,
             !measured.alarms.contains(where: { $0.alarm == .nospace })
         else { return [] }
         let isFull = space.share >= 1
@@ -256,13 +260,14 @@ extension Diagnosis {
     private static func usage(_ measured: Measurements, isBrief: Bool = false) -> String {
         let space = isBrief ? "" : measured.space.map { "; the database uses \($0.text)" } ?? ""
         let prefixes = PrefixSize.text(measured.prefixes)
-        return space + (prefixes.isEmpty ? "" : "; the largest prefixes: \(prefixes)")
+        return space + (measured.v2KeysText.map { "; it has \($0)" } ?? "")
+            + (prefixes.isEmpty ? "" : "; the largest prefixes: \(prefixes)")
     }
 
     /// Returns the warning to save a snapshot before a compaction, because the history may hold the
     /// only copy of deleted keys. Returns `nil` if space is not low.
     private static func compactionStep(_ measured: Measurements) -> String? {
-        guard let space = measured.space, space.share >= Space.watchedShare else { return nil }
+        guard let space = measured.space, space.share >= Space.fullShare else { return nil }
         if space.history <= 1 { return "raise --quota-backend-bytes, or delete keys; see space.md" }
         return "save a snapshot, and then run `compact \(space.revision)`. That deletes "
             + "\(space.history) old revisions, which `undo` cannot bring back; see space.md"
@@ -270,9 +275,10 @@ extension Diagnosis {
 
     /// Returns the next command for a full database, chosen by what occupies the space.
     private static func remedy(_ measured: Measurements) -> Finding.Command {
-        guard let space = measured.space, space.share >= Space.watchedShare else {
+        guard let space = measured.space, space.share >= Space.fullShare else {
             return .client("alarm disarm")
         }
+        if space.isMostlyV2 { return .shell("ETCDCTL_API=2 etcdctl ls /") }
         if space.isMostlyHistory { return .client("compact \(space.revision)") }
         if !space.shrinks, space.inUse < space.used / 2 { return .client("defrag --cluster") }
         let largest = measured.prefixes.first?.prefix.shellText ?? "''"

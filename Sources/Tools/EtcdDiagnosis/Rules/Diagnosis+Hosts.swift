@@ -57,16 +57,21 @@ extension Diagnosis {
             }.joined(separator: ", ")
             let step =
                 "make room on the disk, but delete no file of the member; see space.md#full-disk"
+            let least = low.values.min() ?? 0
             if member.hasFullDisk {
                 return Finding(
                     .problem, "disk-full",
                     "the disk of \(member.title) is full: writes fail through it",
-                    evidence: "etcd_swift_disk_full is 1; \(evidence)", step: step,
+                    evidence: "etcd_swift_disk_full is 1; \(evidence)"
+                        + (least < 256 << 20 ? "" : ", so inodes or a disk quota may be used up"),
+                    step: step,
                     next: .host("df -h; df -i", member: member.title))
             }
             return Finding(
-                low.values.contains { $0 < 64_000_000 } ? .problem : .warning, "disk-low",
-                "the disk of \(member.title) is almost full",
+                least < 64_000_000 ? .problem : .warning, "disk-low",
+                "the disk of \(member.title) "
+                    + (least < 1 << 30
+                        ? "is almost full" : "has no room for a second copy of the database"),
                 evidence: "\(evidence) (etcd_swift_disk_available_bytes); the database has "
                     + SizeText.text(size),
                 step: step, next: .host("df -h", member: member.title))
@@ -114,7 +119,10 @@ extension Diagnosis {
             return Finding(
                 left < 7 * day ? .problem : .warning, "certificate",
                 "the certificate \"\(certificate.name)\" "
-                    + (left < 0 ? "has expired" : "expires in \(counted(left / day, "day"))"),
+                    + (left < 0
+                        ? "has expired"
+                        : left < day
+                            ? "expires within a day" : "expires in \(counted(left / day, "day"))"),
                 evidence: "valid until \(end), found at "
                     + found.map(\.place).joined(separator: ", "),
                 next: .shell("\(source) -noout -issuer -dates"))

@@ -78,7 +78,9 @@ extension Diagnosis {
             return []
         }
         let isMinority = measured.hasAllMembers && peers.count >= measured.members.count
-        let keys = measured.keyCount.map { "; this cluster has \(counted($0, "v3 key"))" } ?? ""
+        let counts = [measured.keyCount.map { counted($0, "v3 key") }, measured.v2KeysText]
+            .compactMap(\.self)
+        let keys = counts.isEmpty ? "" : "; this cluster has \(counts.joined(separator: " and "))"
         let callers = peers.map { "member \(String($0.key, radix: 16)) of cluster \($0.value)" }
         return [
             Finding(

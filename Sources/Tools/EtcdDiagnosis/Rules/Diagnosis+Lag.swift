@@ -14,7 +14,9 @@ extension Diagnosis {
                 // A member that waits at startup serves no clients.
                 return Finding(
                     member.wait == nil ? .warning : .problem, "catching-up",
-                    "\(member.title) is catching up with the leader"
+                    "\(member.title) is "
+                        + (lag.rates?.gains == false ? "behind" : "catching up with")
+                        + " the leader"
                         + (member.wait == nil ? "" : ", and serves no clients yet"),
                     evidence: lag.evidence, step: "run diagnose again in half a minute", next: log)
             }
@@ -62,7 +64,8 @@ extension FollowerLag {
             case .restore: "it restores a snapshot, and lacks \(lacking) after that"
             case .entries: "it lacks \(lacking)"
             }
-        guard let rates else { return position }
+        // The rates may be older than the problem.
+        guard let rates, problem == nil || !rates.gains else { return position }
         let trend = rates.gains ? "it gains" : "it does not gain"
         return "\(position); \(trend): it receives \(SizeText.text(rates.received))/s, and clients "
             + "write \(SizeText.text(rates.written))/s"

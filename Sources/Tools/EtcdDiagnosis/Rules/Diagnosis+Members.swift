@@ -45,7 +45,11 @@ extension Diagnosis {
     /// voters respond.
     static func quorum(_ measured: Measurements) -> (consequence: String, count: String) {
         let voters = measured.members.filter { !$0.isLearner }
-        let count = "\(voters.count { $0.status != nil }) of \(voters.count) voters respond"
+        let responding = voters.count { $0.status != nil }
+        let count =
+            "\(responding) of \(voters.count) voters respond"
+            + (2 * responding <= voters.count && measured.hasConfirmedQuorum
+                ? " here, but a linearizable read succeeds" : "")
         guard let hasQuorum = hasQuorum(measured) else {
             let cutOff = voters.filter(\.lacksLeader)
             return (

@@ -28,6 +28,32 @@ extension Diagnosis {
         ]
     }
 
+    /// Reports the calls of the last day that were rejected, although older releases of etcd may
+    /// permit them.
+    static let lockedOutClients: Rule = { measured in
+        measured.members.flatMap { member in
+            (member.metrics?.latest.lockouts ?? []).compactMap { lockout -> Finding? in
+                guard let (client, time) = lockout.last else { return nil }
+                let age = max(0, measured.now + Int(member.clockLead?.lowerBound ?? 0) - time)
+                // A client may have replaced its token at another member, and then stops failing.
+                guard age < (lockout.reason == "invalid_token" ? 60 : 86_400) else { return nil }
+                let (lack, cure) = lockout.advice
+                return Finding(
+                    .warning, "clients-locked-out",
+                    "\(member.title) has rejected calls of \(lockout.method) \(lack), which older "
+                        + "releases of etcd permit",
+                    evidence: "\(counted(lockout.count, "call")), the last from \(client) "
+                        + (age < 120 ? "\(age) s" : counted(age / 60, "minute"))
+                        + " ago (etcd_swift_locked_out_calls_total)",
+                    step: cure
+                        + (measured.members.contains(where: \.runsEtcd)
+                            ? "; until then, send it to a member that still runs etcd" : "")
+                        + ". See migration.md#before-you-begin",
+                    next: .log(matching: "'older releases of etcd'", member: member.title))
+            }
+        }
+    }
+
     /// Reports members of etcd that could not be compared after a disputed entry.
     static let unverifiedEntries: Rule = { measured in
         measured.members.compactMap { reporter in
@@ -43,5 +69,33 @@ extension Diagnosis {
                 step: "see migration.md#an-entry-cannot-be-verified",
                 next: .client("endpoint hashkv --cluster"))
         }
+    }
+}
+
+extension MetricsReading.Lockout {
+    /// What the calls have lacked, and what the operator can do about it.
+    fileprivate var advice: (lack: String, cure: String) {
+        if reason == "no_user" {
+            return (
+                "without credentials",
+                "give the client a user\(method == "Compact" ? " with the role root" : ""). If it "
+                    + "has one, but sends no token with this call, update the client, or let a "
+                    + "client certificate name its user"
+            )
+        }
+        if reason == "invalid_token" {
+            return (
+                "with an invalid token",
+                "let the client authenticate again after this error, or restart it"
+            )
+        }
+        let missing =
+            switch method {
+            case "Alarm", "Compact": "the role root"
+            case "LeaseKeepAlive": "write permission for the keys of its leases"
+            case "Txn": "the permissions for all keys of its transactions, and of their leases"
+            default: "read permission for the keys of the leases"
+            }
+        return ("without a permission", "grant the client's user \(missing)")
     }
 }

@@ -26,10 +26,9 @@ extension Diagnosis {
         measured.members.flatMap { member in
             failureCounters.compactMap { metric, name, summary, rate -> Finding? in
                 guard let metrics = member.metrics, metrics.rate(metric) > rate else { return nil }
-                let count = Int((metrics.rate(metric) * metrics.seconds).rounded())
                 return Finding(
                     .warning, name, "on \(member.title), \(summary)",
-                    evidence: "\(count) in \(Int(metrics.seconds)) s (\(metric))",
+                    evidence: "\(metrics.increaseText(metric)) (\(metric))",
                     next: .log(member: member.title))
             }
         }
@@ -152,7 +151,8 @@ extension Diagnosis {
                     "the data of \($0.member) has another lineage than that of \(member.title)",
                     evidence:
                         "\($0.member) has \($0.dataSummary); \(member.title) serves \(keys) keys "
-                        + "at revision \(revision) now",
+                        + "at revision \(revision) now"
+                        + (measured.v2KeysText.map { ", and \($0)" } ?? ""),
                     step: "check that the cluster runs on the right data directories; to choose "
                         + "which data to keep, see troubleshooting.md#other-data",
                     next: .log(member: $0.member))

@@ -17,8 +17,8 @@ enum Diagnosis {
         failedProposals, slowRequests, brokenLinks, failingHandshakes, slowLinks, stalled,
         failingBackups, oldBackup, archiveLag, backupRecipients, backupStore, failures, descriptors,
         slowWatchers, readOnlyV2Keys, auditLog, uncompared, heldVersion, tlsFiles, repairs,
-        repairLogins, joinUsers, otherLineages, olderPermissionChecks, unverifiedEntries,
-        unexaminedMembers, unconfirmedQuorum, gaps,
+        repairLogins, joinUsers, otherLineages, olderPermissionChecks, lockedOutClients,
+        unverifiedEntries, unexaminedMembers, unconfirmedQuorum, gaps,
     ]
 
     /// Returns all findings, the most severe first.
