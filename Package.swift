@@ -69,7 +69,7 @@ folder(
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
     ])
 
-// Interfaces to the outside world, their implementations on Linux, and the settings.
+// Interfaces to the outside world, their implementations on Linux, flags and settings.
 folder(
     "Sources/Foundation",
     [
@@ -85,7 +85,8 @@ folder(
         .target(
             name: "Systemd", dependencies: ["RuntimePosix"] + (isPortable ? [] : ["CSystemd"]),
             swiftSettings: settings + (isPortable ? [.define("PORTABLE")] : [])),
-        module("EtcdConfig", ["RuntimeCore", "CYAML"], isSmall: true),
+        module("CommandLineParser", isSmall: true),
+        module("EtcdConfig", ["CYAML", "CommandLineParser", "RuntimeCore"], isSmall: true),
     ])
 
 // JSON and protobuf, Raft, and every message that etcd puts on a wire or a disk.
@@ -192,14 +193,14 @@ folder(
         module(
             "EtcdDiscovery",
             [
-                "CResolver", "EtcdClient", "EtcdConfig", "EtcdHTTPClient", "EtcdNet", "EtcdProto",
-                "EtcdTLS", "JSON", "RuntimeCore", logging,
+                "CResolver", "CommandLineParser", "EtcdClient", "EtcdConfig", "EtcdHTTPClient",
+                "EtcdNet", "EtcdProto", "EtcdTLS", "JSON", "RuntimeCore", logging,
             ] + nio, isSmall: true),
         module(
             "EtcdBackup",
             [
-                "EtcdBackupPolicy", "EtcdConfig", "EtcdHTTPClient", "EtcdNet", "EtcdTLS", "JSON",
-                "RuntimeCore", "RuntimePosix", logging,
+                "CommandLineParser", "EtcdBackupPolicy", "EtcdConfig", "EtcdHTTPClient", "EtcdNet",
+                "EtcdTLS", "JSON", "RuntimeCore", "RuntimePosix", logging,
                 .product(name: "Crypto", package: "swift-crypto"),
             ] + nio, isSmall: true),
     ])
@@ -240,8 +241,8 @@ folder(
         module(
             "EtcdProxy",
             [
-                "EtcdConfig", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMembership", "EtcdNet",
-                "JSON", "RuntimeCore", logging,
+                "CommandLineParser", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMembership",
+                "EtcdNet", "JSON", "RuntimeCore", logging,
             ] + nio,
             isSmall: true),
         module(
@@ -289,41 +290,41 @@ folder(
     "Sources/Tools",
     [
         module(
-            "EtcdCommandLine",
+            "EtcdToolSupport",
             [
-                "EtcdClient", "EtcdConfig", "EtcdHTTPClient", "EtcdNet", "EtcdProto", "EtcdTLS",
-                "JSON", "RuntimeCore", "RuntimePosix",
+                "CommandLineParser", "EtcdClient", "EtcdConfig", "EtcdHTTPClient", "EtcdNet",
+                "EtcdProto", "EtcdTLS", "JSON", "RuntimeCore", "RuntimePosix",
                 .product(name: "Crypto", package: "swift-crypto"),
             ] + nio, isSmall: true),
         module(
             "EtcdCtl",
             [
-                "CProcess", "EtcdClient", "EtcdCommandLine", "EtcdConfig", "EtcdDiscovery",
-                "EtcdHTTPClient", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdTLS", "JSON",
-                "Protobuf", "RuntimeCore", "RuntimePosix", signals,
+                "CProcess", "CommandLineParser", "EtcdClient", "EtcdConfig", "EtcdDiscovery",
+                "EtcdHTTPClient", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdTLS",
+                "EtcdToolSupport", "JSON", "Protobuf", "RuntimeCore", "RuntimePosix", signals,
             ] + nio, isSmall: true),
         module(
             "EtcdTools",
             [
-                "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdCommandLine", "EtcdConfig",
+                "CommandLineParser", "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdConfig",
                 "EtcdDataDirectory", "EtcdHTTPClient", "EtcdMVCC", "EtcdMembership",
-                "EtcdProcessSupport", "EtcdProto", "EtcdStateMachine", "EtcdTLS", "EtcdWAL", "JSON",
-                "Raft", "RuntimeCore", "RuntimePosix",
+                "EtcdProcessSupport", "EtcdProto", "EtcdStateMachine", "EtcdTLS", "EtcdToolSupport",
+                "EtcdWAL", "JSON", "Raft", "RuntimeCore", "RuntimePosix",
                 .product(name: "Crypto", package: "swift-crypto"),
             ] + nio, isSmall: true),
         module(
             "EtcdDiagnosis",
             [
-                "EtcdBackend", "EtcdClient", "EtcdCommandLine", "EtcdConfig", "EtcdDataDirectory",
+                "CommandLineParser", "EtcdBackend", "EtcdClient", "EtcdConfig", "EtcdDataDirectory",
                 "EtcdHTTPClient", "EtcdMVCC", "EtcdNet", "EtcdProto", "EtcdReplica",
-                "EtcdStateMachine", "EtcdTLS", "EtcdTools", "EtcdWAL", "JSON", "Protobuf", "Raft",
-                "RuntimeCore", "RuntimePosix",
+                "EtcdStateMachine", "EtcdTLS", "EtcdToolSupport", "EtcdTools", "EtcdWAL", "JSON",
+                "Protobuf", "Raft", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
         module(
             "EtcdHelmHook",
             [
-                "EtcdClient", "EtcdCommandLine", "EtcdConfig", "EtcdHTTPClient", "EtcdNet",
-                "EtcdProto", "EtcdTLS", "JSON", "RuntimeCore", "RuntimePosix",
+                "CommandLineParser", "EtcdClient", "EtcdConfig", "EtcdHTTPClient", "EtcdNet",
+                "EtcdProto", "EtcdTLS", "EtcdToolSupport", "JSON", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
     ])
 
@@ -334,32 +335,34 @@ folder(
         module(
             "EtcdProxyCommands",
             [
-                "EtcdClient", "EtcdConfig", "EtcdDataDirectory", "EtcdDiscovery", "EtcdGRPCProxy",
-                "EtcdHTTPClient", "EtcdHTTPServer", "EtcdLogging", "EtcdMembership", "EtcdNet",
-                "EtcdProxy", "EtcdProcessSupport", "EtcdAdmissionIO", "EtcdTLS", "EtcdTransport",
-                "RuntimeCore", "RuntimePosix", logging,
+                "CommandLineParser", "EtcdAdmissionIO", "EtcdClient", "EtcdConfig",
+                "EtcdDataDirectory", "EtcdDiscovery", "EtcdGRPCProxy", "EtcdHTTPClient",
+                "EtcdHTTPServer", "EtcdLogging", "EtcdMembership", "EtcdNet", "EtcdProcessSupport",
+                "EtcdProxy", "EtcdTLS", "EtcdTransport", "RuntimeCore", "RuntimePosix", logging,
             ] + nio, isSmall: true),
         module(
             "EtcdMemberCommand",
             [
-                "EtcdAdmission", "EtcdAudit", "EtcdAuth", "EtcdBackend", "EtcdBackup",
-                "EtcdBackupPolicy", "EtcdClient", "EtcdCommandLine", "EtcdConfig",
-                "EtcdDataDirectory", "EtcdDiagnosis", "EtcdRequestDispatch", "EtcdGRPC",
-                "EtcdGRPCProxy",
-                "EtcdHTTP", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdLogging", "EtcdMVCC",
-                "EtcdMembership", "EtcdNet", "EtcdPeerServices", "EtcdProto", "EtcdProxyCommands",
-                "EtcdRequests", "EtcdReplica", "EtcdProcessSupport", "EtcdAdmissionIO",
-                "EtcdStateMachine",
-                "EtcdTLS", "EtcdTransport", "EtcdWAL", "Raft", "RuntimeCore", "RuntimePosix",
-                logging, signals,
+                "EtcdAdmission", "EtcdAdmissionIO", "EtcdAudit", "EtcdAuth", "EtcdBackend",
+                "EtcdBackup", "EtcdBackupPolicy", "EtcdClient", "EtcdConfig", "EtcdDataDirectory",
+                "EtcdDiagnosis", "EtcdGRPC", "EtcdGRPCProxy", "EtcdHTTP", "EtcdHTTPClient",
+                "EtcdHTTPServer", "EtcdLogging", "EtcdMVCC", "EtcdMembership", "EtcdNet",
+                "EtcdPeerServices", "EtcdProcessSupport", "EtcdProto", "EtcdProxyCommands",
+                "EtcdReplica", "EtcdRequestDispatch", "EtcdRequests", "EtcdStateMachine", "EtcdTLS",
+                "EtcdToolSupport", "EtcdTransport", "EtcdWAL", "Raft", "RuntimeCore",
+                "RuntimePosix", logging, signals,
             ] + nio, isSmall: true),
+        module(
+            "EtcdProgram",
+            [
+                "CProcess", "CommandLineParser", "EtcdConfig", "EtcdCtl", "EtcdDiagnosis",
+                "EtcdDiscovery", "EtcdHelmHook", "EtcdLogging", "EtcdMemberCommand",
+                "EtcdProxyCommands", "EtcdTools", "RuntimePosix",
+            ], isSmall: true),
         .executableTarget(
             name: "etcd-swift",
-            dependencies: [
-                "CProcess", "EtcdConfig", "EtcdCtl", "EtcdMemberCommand", "EtcdDiagnosis",
-                "EtcdDiscovery",
-                "EtcdHelmHook", "EtcdProxyCommands", "EtcdTools", "RuntimePosix",
-            ] + (isPortable ? ["CAllocator"] : []),
+            dependencies: ["EtcdConfig", "EtcdProgram", "RuntimePosix"]
+                + (isPortable ? ["CAllocator"] : []),
             swiftSettings: settings, linkerSettings: isPortable ? staticLinking : []),
     ])
 
@@ -419,7 +422,8 @@ folder(
     "Tests/Foundation",
     [
         tests("RuntimeTests", ["RuntimeCore", "RuntimePosix"]),
-        tests("EtcdConfigTests", ["EtcdConfig"]),
+        tests("CommandLineParserTests", ["CommandLineParser"]),
+        tests("EtcdConfigTests", ["CommandLineParser", "EtcdConfig"]),
     ])
 
 folder(
@@ -505,14 +509,14 @@ folder(
         tests(
             "EtcdDiscoveryTests",
             [
-                "EtcdConfig", "EtcdDiscovery", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdNet",
-                "RuntimeCore", logging,
+                "CommandLineParser", "EtcdConfig", "EtcdDiscovery", "EtcdHTTPClient",
+                "EtcdHTTPServer", "EtcdNet", "RuntimeCore", logging,
             ] + nio),
         tests(
             "EtcdBackupTests",
             [
-                "EtcdBackup", "EtcdBackupPolicy", "EtcdConfig", "EtcdHTTPClient", "Raft",
-                "RuntimeCore", "RuntimePosix", logging,
+                "CommandLineParser", "EtcdBackup", "EtcdBackupPolicy", "EtcdConfig",
+                "EtcdHTTPClient", "Raft", "RuntimeCore", "RuntimePosix", logging,
             ] + nio),
     ])
 
@@ -552,10 +556,8 @@ folder(
         tests(
             "EtcdProxyTests",
             [
-                "EtcdConfig", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMembership", "EtcdNet",
-                "EtcdProxy", "Raft", "RuntimeCore",
-                "RuntimePosix", nioTesting,
-                logging,
+                "CommandLineParser", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMembership",
+                "EtcdNet", "EtcdProxy", "Raft", "RuntimeCore", "RuntimePosix", nioTesting, logging,
             ] + nio),
         tests(
             "EtcdGRPCProxyTests",
@@ -593,21 +595,20 @@ folder(
 folder(
     "Tests/Tools",
     [
-        tests("EtcdCommandLineTests", ["EtcdCommandLine"]),
+        tests("EtcdToolSupportTests", ["EtcdToolSupport"]),
         tests(
             "EtcdCtlTests",
             [
-                "EtcdCommandLine", "EtcdConfig", "EtcdCtl", "EtcdDiagnosis", "EtcdDiscovery",
-                "EtcdHelmHook", "EtcdProto", "EtcdProxy", "EtcdTools", "RuntimeCore",
+                "CommandLineParser", "EtcdCtl", "EtcdProto", "EtcdToolSupport", "EtcdTools",
+                "RuntimeCore",
             ]),
         tests(
             "EtcdToolsTests",
             [
-                "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdCommandLine", "EtcdConfig",
-                "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdStateMachine",
-                "EtcdAuth", "EtcdLease", "EtcdReplica", "EtcdTools", "EtcdWAL", "Raft",
-                "RuntimeCore",
-                "RuntimePosix", "Simulator", logging,
+                "CommandLineParser", "EtcdAuth", "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy",
+                "EtcdConfig", "EtcdDataDirectory", "EtcdLease", "EtcdMVCC", "EtcdMembership",
+                "EtcdProto", "EtcdReplica", "EtcdStateMachine", "EtcdToolSupport", "EtcdTools",
+                "EtcdWAL", "Raft", "RuntimeCore", "RuntimePosix", "Simulator", logging,
                 .product(name: "Crypto", package: "swift-crypto"),
             ]),
         tests(
@@ -631,7 +632,14 @@ folder(
                 "EtcdRequests", "EtcdReplica", "EtcdProcessSupport", "EtcdStateMachine", "EtcdWAL",
                 "Raft",
                 "RuntimeCore", "RuntimePosix", "Simulator", logging,
-            ] + nio)
+            ] + nio),
+        tests(
+            "EtcdProgramTests",
+            [
+                "CommandLineParser", "EtcdConfig", "EtcdCtl", "EtcdDiagnosis", "EtcdDiscovery",
+                "EtcdHelmHook", "EtcdProgram", "EtcdProxyCommands", "EtcdTools", "RuntimeCore",
+                "RuntimePosix",
+            ]),
     ])
 
 let fuzzed: [Target.Dependency] =

@@ -1,6 +1,7 @@
 //  Bootstraps a cluster with a discovery service: reads the cluster size, registers this member,
 //  and waits for the other members (Protocol/operations.md 6.2, 6.3).
 
+import CommandLineParser
 package import EtcdConfig
 package import Logging
 

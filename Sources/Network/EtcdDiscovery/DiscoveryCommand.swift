@@ -1,6 +1,7 @@
 //  `discovery new`: creates a discovery token on an existing cluster, as an alternative to a public
 //  discovery service.
 
+package import CommandLineParser
 import EtcdClient
 import EtcdConfig
 import EtcdHTTPClient
@@ -11,6 +12,45 @@ import NIOPosix
 import RuntimeCore
 
 package enum DiscoveryCommand {
+    package static let entry = ToolCommand(
+        use: "discovery", short: "Prepare the discovery of a new cluster.", subcommands: [new])
+
+    private static let new = ToolCommand(
+        use: "new --size N [options]",
+        short:
+            "Create a discovery token on a running cluster, for the bootstrap of a new "
+            + "cluster with N members.",
+        example: """
+              # Create a token for three members, and print the settings to start them with
+              etcd-swift discovery new --size 3 --endpoints http://10.0.1.1:2379
+            """,
+        flags: [
+            .text("size", "Number of members of the new cluster.", placeholder: "N"),
+            .text(
+                "endpoints",
+                "Client URLs of the running cluster; http://127.0.0.1:2379 by default.",
+                placeholder: "LIST"),
+            .text(
+                "protocol",
+                "Discovery protocol. v3, the default, creates a token for --discovery-token "
+                    + "(etcd 3.6 and later). v2 creates a URL for --discovery (etcd 2.0 to 3.6).",
+                placeholder: "v2|v3"
+            ),
+            .text("token", "Token to use instead of a random one."),
+            .text(
+                "user", "User for authentication with the running cluster.",
+                placeholder: "NAME[:PASSWORD]"),
+            .text("password", "Password of --user."),
+            .text(
+                "cacert", "CA certificates that verify the running cluster.",
+                placeholder: "FILE"),
+            .text(
+                "cert", "Client certificate to present to the running cluster.", placeholder: "FILE"
+            ),
+            .text("key", "Private key for --cert.", placeholder: "FILE"),
+            .boolean("insecure-skip-tls-verify", "Do not verify the cluster's certificate."),
+        ])
+
     /// The parsed command line.
     struct Options: Sendable, Hashable {
         enum Version: String, Sendable { case v2, v3 }
@@ -32,7 +72,7 @@ package enum DiscoveryCommand {
     package static func run(arguments: [String]) async -> Int32 {
         signal(SIGPIPE, SIG_IGN)
         if arguments.contains(where: { ["-h", "--help", "help"].contains($0) }) {
-            write(HelpText.of(command: "discovery new"), to: STDOUT_FILENO)
+            write(HelpText.of(new, below: "etcd-swift discovery"), to: STDOUT_FILENO)
             return 0
         }
         let options: Options
@@ -62,7 +102,7 @@ package enum DiscoveryCommand {
         }
         var options = Options()
         let words = Array(arguments.dropFirst())
-        let others = try ProgramCommand.takeFlags(of: "discovery new", from: words) {
+        let others = try new.takeFlags(from: words) {
             (name, value) throws(ValueError) in try set(name, value, in: &options)
         }
         if let other = others.first {

@@ -1,6 +1,7 @@
 //  Bootstraps a cluster through DNS: SRV records name the members, and this member recognizes its
 //  own record by the address (Protocol/operations.md 6.4).
 
+import CommandLineParser
 package import EtcdConfig
 package import Logging
 import NIOPosix

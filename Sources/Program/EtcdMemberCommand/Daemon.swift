@@ -1,8 +1,8 @@
-//  The program as a library: from command-line arguments to the exit code.
+//  The server: from a configuration to the exit code.
 
 import EtcdAdmission
 import EtcdAdmissionIO
-import EtcdConfig
+package import EtcdConfig
 import EtcdDataDirectory
 import EtcdLogging
 import EtcdNet
@@ -14,40 +14,23 @@ import Logging
 import RuntimeCore
 import RuntimePosix
 
-/// The entry point of the server: loads the configuration, and runs a member or a v2 proxy.
+/// Runs a member or a v2 proxy.
 package enum Daemon {
-    /// Runs the server until a signal, the removal of the member or a failure ends it.
-    ///
-    /// - Parameter arguments: the arguments without the program name.
-    /// - Returns: the exit code: 0 for a requested stop, 1 for a failure, 2 for an invalid command
-    ///   line, 3 for a removed member.
-    package static func run(arguments: [String]) async -> Int32 {
+    /// Sets up the signals. Call it before the configuration is read, which may block.
+    package static func trapSignals() {
         // A write to a disconnected client must fail only its connection, and not end the process.
         signal(SIGPIPE, SIG_IGN)
         // Ignored until the member handles it: systemd would treat an end by SIGHUP as a requested
         // stop, and not restart the member.
         signal(SIGHUP, SIG_IGN)
         StartSignals.trap()
-        let outcome = ConfigLoader.load(
-            arguments: arguments, environment: ProcessEnvironment.variables,
-            readFile: { try PosixFileSystem().readToEnd($0) }, host: host)
-        switch outcome {
-        case .help(let text), .version(let text), .print(let text):
-            FileDescriptors.write(text, to: STDOUT_FILENO)
-            return 0
-        case .check(let text, let exitCode):
-            FileDescriptors.write(text, to: STDOUT_FILENO)
-            return exitCode
-        case .failure(let message, let exitCode):
-            QueuedLog.reportFailure(message)
-            return exitCode
-        case .run(let config, let notices):
-            defer { AdmissionDriver.releaseDirectory() }
-            return await run(config, notices: notices)
-        }
     }
 
-    private static func run(_ config: ServerConfig, notices: [ConfigNotice]) async -> Int32 {
+    /// Runs the server until a signal, the removal of the member or a failure ends it.
+    ///
+    /// - Returns: the exit code: 0 for a requested stop, 1 for a failure, 3 for a removed member.
+    package static func run(_ config: ServerConfig, notices: [ConfigNotice]) async -> Int32 {
+        defer { AdmissionDriver.releaseDirectory() }
         FileDescriptors.raiseLimit()
         // Check the thread limit before the logger is created, because the logger starts threads.
         let threads = Processors.current.count + Processors.fixedThreads
@@ -138,7 +121,8 @@ package enum Daemon {
         return (error as? BootstrapError)?.exitCode ?? 1
     }
 
-    static var host: ConfigHost {
+    /// What the validation of settings may ask about this machine.
+    package static var host: ConfigHost {
         var host = ConfigHost(
             defaultAddress: HostAddresses.ofDefaultRoute,
             // If the directory cannot be read, assume that it has a WAL. Validation then does not

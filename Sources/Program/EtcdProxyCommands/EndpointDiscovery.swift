@@ -1,6 +1,6 @@
 //  Finds the members of a cluster by DNS, for `gateway` and `grpc-proxy`.
 
-import EtcdConfig
+import CommandLineParser
 import EtcdDiscovery
 import EtcdProxy
 import Logging

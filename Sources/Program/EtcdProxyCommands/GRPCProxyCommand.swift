@@ -1,5 +1,6 @@
 //  `grpc-proxy start`: serves the v3 API in front of a cluster.
 
+package import CommandLineParser
 import EtcdClient
 import EtcdConfig
 import EtcdGRPCProxy
@@ -17,6 +18,20 @@ import RuntimeCore
 import RuntimePosix
 
 package enum GRPCProxyCommand {
+    package static let entry = ToolCommand(
+        use: "grpc-proxy", short: "Run the gRPC proxy.", subcommands: [startEntry])
+
+    private static let startEntry = ToolCommand(
+        use: "start [options]",
+        short: "Run a proxy for the v3 API. It shares watches and keep-alives among "
+            + "clients, caches serializable reads, and can add a prefix to all "
+            + "keys.",
+        example: """
+              # Serve clients on 127.0.0.1:23790, in front of three members
+              etcd-swift grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
+            """,
+        flags: GRPCProxyOptions.flags)
+
     /// How long a shutdown waits for responses in progress.
     private static let drainMilliseconds: UInt64 = 2_000
 

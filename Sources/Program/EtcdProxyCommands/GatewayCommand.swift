@@ -1,6 +1,6 @@
 //  `gateway start`: a TCP proxy for clients that know only one address.
 
-import EtcdConfig
+package import CommandLineParser
 import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdLogging
@@ -13,6 +13,18 @@ import RuntimeCore
 import RuntimePosix
 
 package enum GatewayCommand {
+    package static let entry = ToolCommand(
+        use: "gateway", short: "Run the TCP gateway.", subcommands: [startEntry])
+
+    private static let startEntry = ToolCommand(
+        use: "start [options]",
+        short: "Forward TCP connections of clients to the members of a cluster.",
+        example: """
+              # Forward connections from 127.0.0.1:23790 to three members
+              etcd-swift gateway start --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
+            """,
+        flags: GatewayOptions.flags)
+
     /// Runs the gateway until the process receives a signal to stop.
     ///
     /// - Parameter arguments: the arguments after `gateway`.

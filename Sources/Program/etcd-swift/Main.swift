@@ -1,7 +1,7 @@
 //  The entry point: runs a subcommand or the daemon, and exits with its exit code.
 
 import EtcdConfig
-import EtcdMemberCommand
+import EtcdProgram
 import Glibc
 import RuntimePosix
 
@@ -31,10 +31,7 @@ struct Main {
                     "etcd-swift: started without a program name\n", to: STDERR_FILENO)
                 exit(1)
             }
-            if let code = await Subcommand.run(program: program, arguments: arguments) {
-                exit(code)
-            }
-            exit(await Daemon.run(arguments: arguments))
+            exit(await Program.run(program: program, arguments: arguments))
         }
         while true { pause() }
     }

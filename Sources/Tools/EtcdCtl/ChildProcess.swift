@@ -1,7 +1,7 @@
 //  Runs the commands that `watch`, `exec-watch` and `lock` are given.
 
 import CProcess
-import EtcdCommandLine
+import EtcdToolSupport
 import Glibc
 import NIOCore
 import RuntimeCore

@@ -1,7 +1,7 @@
 //  Endpoints from SRV records: `--discovery-srv`.
 
-import EtcdCommandLine
 import EtcdDiscovery
+import EtcdToolSupport
 
 enum ClientRecords {
     /// Looks up the client endpoints of a domain. Returns those with TLS, or those without if none

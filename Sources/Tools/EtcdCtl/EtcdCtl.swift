@@ -1,11 +1,24 @@
 //  The client program: the commands, flags, output and exit codes of etcdctl.
 
-package import EtcdCommandLine
-package import EtcdConfig
+package import CommandLineParser
+package import EtcdToolSupport
 import Glibc
 
 /// Runs the commands of the v3 API or, with `ETCDCTL_API=2`, those of the v2 API.
 package struct EtcdCtl: Sendable {
+    package static let entry = ToolCommand(
+        use: "ctl COMMAND [options]",
+        short: "Run an etcdctl command, such as put or get. ctl --help lists the commands. Set "
+            + "ETCDCTL_API=2 for the v2 API.",
+        example: """
+              # Write a key, and read all keys with its prefix
+              etcd-swift ctl put /shop/color blue
+              etcd-swift ctl get --prefix /shop/
+
+              # List the members of the cluster at 10.0.0.1
+              etcd-swift ctl --endpoints http://10.0.0.1:2379 member list
+            """)
+
     private let v2Backup: ToolCommand
     private let offline: OfflineCommands
     private let backups: BackupReader

@@ -1,11 +1,11 @@
 //  Finds out which member responds at an endpoint, and whether it serves.
 
 import EtcdClient
-import EtcdCommandLine
 import EtcdConfig
 import EtcdHTTPClient
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import JSON
 import NIOCore
 import NIOHTTP1

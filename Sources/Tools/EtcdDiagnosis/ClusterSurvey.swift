@@ -1,12 +1,11 @@
 //  Measures a running cluster through etcd's standard interfaces.
 
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdHTTPClient
 import EtcdNet
 import EtcdProto
 import EtcdTLS
+import EtcdToolSupport
 import NIOCore
 import NIOPosix
 import RuntimeCore

@@ -1,9 +1,9 @@
 //  `diagnose`: names what is wrong with a cluster or a data directory. Not in etcd.
 
+package import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdTLS
+import EtcdToolSupport
 import NIOCore
 import Protobuf
 import RuntimeCore
@@ -22,6 +22,31 @@ package enum DiagnoseCommand {
         return await tool.run(["diagnose"] + arguments)
     }
 
+    package static let entry = ToolCommand(
+        use: "diagnose [--endpoints URLS | --data-dir DIR] [options]",
+        short: "Find problems in a cluster or a data directory, and print the evidence and the "
+            + "next command for each. The exit code is 1 if there is a problem.",
+        example: """
+              # Examine a running cluster
+              etcd-swift diagnose --endpoints http://10.0.0.1:2379
+
+              # Find out why a member does not start
+              etcd-swift diagnose --data-dir /var/lib/etcd-swift
+            """,
+        flags: [
+            .text("write-out", "Format of the output.", placeholder: "simple|json"),
+            .text(
+                "data-dir", "Examine this data directory of a stopped member instead of a cluster.",
+                placeholder: "DIR"),
+            .text(
+                "config-file",
+                "Configuration file of the stopped member, for its data directory, quota and "
+                    + "certificates.",
+                placeholder: "PATH"),
+            .boolean(
+                "compare", "Compare the keys of all members, even if they use more than 256 MiB."),
+        ] + ClientFlags.ofEntries)
+
     static let command = ToolCommand(
         use: "diagnose",
         short: "Finds problems in a cluster or a data directory",
@@ -38,7 +63,7 @@ package enum DiagnoseCommand {
                 "compare", "compare the keys of all members, even if they use more than 256 MiB"),
         ] + ClientFlags.all,
         argumentsMax: 0, body: { try await diagnose($0) }
-    ).documented()
+    ).documented(by: entry)
 
     private static func diagnose(_ given: ToolInvocation) async throws(ToolError) -> Int32 {
         var invocation = given

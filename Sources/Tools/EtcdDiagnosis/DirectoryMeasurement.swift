@@ -1,7 +1,7 @@
 //  Measures the data directory of a stopped member, without changing it.
 
+import CommandLineParser
 import EtcdBackend
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdMVCC
@@ -9,6 +9,7 @@ import EtcdNet
 import EtcdProto
 import EtcdStateMachine
 import EtcdTLS
+import EtcdToolSupport
 import EtcdTools
 import EtcdWAL
 import RuntimeCore

@@ -1,11 +1,12 @@
 //  `etcd-swift healthcheck`: reports the health of members, for container engines and scripts.
 
-import EtcdCommandLine
+package import CommandLineParser
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdNet
 import EtcdTLS
+import EtcdToolSupport
 import Glibc
 import JSON
 import NIOCore
@@ -13,6 +14,33 @@ import RuntimeCore
 import RuntimePosix
 
 package enum HealthcheckCommand {
+    package static let entry = ToolCommand(
+        use: "healthcheck [--endpoints URLS] [flags]",
+        short: "Check the health of members. The exit code is 0 if all are healthy, and 1 "
+            + "otherwise. Without --endpoints, check the local member.",
+        example: """
+              # Check two members
+              etcd-swift healthcheck --endpoints http://10.0.0.1:2379,http://10.0.0.2:2379
+
+              # Check the member on this machine, even if the cluster has no quorum
+              etcd-swift healthcheck --serializable --config-file /etc/etcd-swift/etcd-swift.conf
+            """,
+        flags: [
+            .text("endpoints", "Client URLs, comma separated.", placeholder: "URLS"),
+            .boolean(
+                "serializable",
+                "Check only the member itself, so that it passes even without a quorum."
+            ),
+            .text("timeout", "Timeout of the requests; 5s by default.", placeholder: "TIME"),
+            .text(
+                "cacert",
+                "CA certificates that verify the members; by default, those of the system.",
+                placeholder: "FILE"),
+            .text("cert", "Client certificate to present to the members.", placeholder: "FILE"),
+            .text("key", "Private key for --cert.", placeholder: "FILE"),
+            .boolean("insecure-skip-tls-verify", "Do not verify the members' certificates."),
+        ], inheritedFlags: ToolFlag.ofMember)
+
     private static let maximumResponse = 64 << 10
 
     /// The result of one request. Each failure has its reason.

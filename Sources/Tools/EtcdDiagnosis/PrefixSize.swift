@@ -1,8 +1,8 @@
 //  Finds the key prefixes that occupy the most space in the database.
 
 import EtcdClient
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 /// The size of all keys and values below a prefix.

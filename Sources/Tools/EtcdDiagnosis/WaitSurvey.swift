@@ -1,10 +1,10 @@
 //  Finds out whether members that do not respond at their client URLs wait at startup, and why.
 
 import EtcdClient
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdHTTPClient
+import EtcdToolSupport
 import NIOCore
 import NIOPosix
 import RuntimeCore

@@ -1,10 +1,10 @@
 //  `etcd-swift helm-hook`, which a Kubernetes job runs before the Helm chart is installed, upgraded
 //  or rolled back. If the command fails, Helm does not apply the change (Kubernetes.md).
 
-import EtcdCommandLine
-import EtcdConfig
+package import CommandLineParser
 import EtcdProto
 import EtcdTLS
+import EtcdToolSupport
 import FoundationEssentials
 import JSON
 import NIOCore
@@ -22,6 +22,27 @@ package enum HelmHookCommand {
         tool.describesCommands = true
         return await tool.run(["helm-hook"] + arguments)
     }
+
+    package static let entry = ToolCommand(
+        use: "helm-hook STATEFULSET [options]",
+        short:
+            "Check and prepare a change of a Helm release, and refuse it if it would lose the "
+            + "quorum or data. The Helm chart runs this command itself.",
+        example: """
+              # In a pod, as the chart does. The argument is the chart's new StatefulSet as JSON.
+              etcd-swift helm-hook --peer-secret etcd-peer "$(cat statefulset.json)"
+            """,
+        flags: [
+            .text(
+                "peer-secret",
+                "Create this Secret with a peer certificate if it does not exist.",
+                placeholder: "NAME"),
+            .text(
+                "service-account",
+                "Directory with the token and the CA certificate for the Kubernetes API "
+                    + "server.",
+                placeholder: "DIR"),
+        ])
 
     static let command = ToolCommand(
         use: "helm-hook STATEFULSET",
@@ -43,7 +64,7 @@ package enum HelmHookCommand {
                 throw ToolError((error as? Objection).map { "refused: \($0.reason)" } ?? "\(error)")
             }
         }
-    ).documented()
+    ).documented(by: entry)
 }
 
 /// One run of the hook. It first checks that the new StatefulSet is safe to apply. Only then does

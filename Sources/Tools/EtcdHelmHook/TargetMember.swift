@@ -61,8 +61,8 @@ struct TargetMember: Sendable {
         // This variable is for the image's entrypoint script, and is not a setting of the member.
         environment["ETCD_ROOT_PASSWORD_FILE"] = nil
         let outcome = ConfigLoader.load(
-            arguments: ["config", "check"], environment: environment, readFile: { _ in [] })
-        if case .check(let text, let exitCode) = outcome, exitCode != 0 {
+            arguments: [], environment: environment, readFile: { _ in [] }, for: .check)
+        if case .report(let text, let exitCode) = outcome, exitCode != 0 {
             throw Objection(.final, "the members would not start; \(text)")
         }
     }

@@ -1,19 +1,30 @@
 //  `check`: reports corruption in a data directory, with its location. etcd has no such command.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
 import EtcdDataDirectory
 import EtcdProto
+import EtcdToolSupport
 import EtcdWAL
 import JSON
 import Raft
 import RuntimeCore
 
 enum CheckCommand {
+    static let entry = ToolCommand(
+        use: "check [options]",
+        short:
+            "Check the WAL, snapshots and database of a stopped member for corruption. Nothing "
+            + "is changed.",
+        example: """
+              # Check the data directory. Stop the member first.
+              etcd-swift check --data-dir /var/lib/etcd-swift
+            """,
+        flags: [InstalledMember.directoryFlag, InstalledMember.walFlag, InstalledMember.configFlag])
+
     static let command = ToolCommand(
         use: "check",
         short: "Checks the WAL, snapshots and database of a data directory for corruption",
-        flags: ProgramCommand.checkOptions, argumentsMax: 0,
+        flags: entry.flags, argumentsMax: 0,
         body: { invocation in
             try ResultFormat.check(invocation)
             let format = invocation.text("write-out")

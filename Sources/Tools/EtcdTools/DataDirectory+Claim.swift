@@ -1,7 +1,7 @@
 //  Keeps members away from a data directory while a tool changes it.
 
-import EtcdCommandLine
 import EtcdDataDirectory
+import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
 

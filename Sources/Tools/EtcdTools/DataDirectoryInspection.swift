@@ -1,12 +1,12 @@
 //  Inspects all files of a data directory and checks their consistency, without changing anything.
 
 import EtcdBackend
-package import EtcdCommandLine
 package import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
+package import EtcdToolSupport
 package import EtcdWAL
 import Raft
 import RuntimeCore

@@ -1,11 +1,12 @@
 //  Opens the database file of a stopped member or a backup.
 
+import CommandLineParser
 package import EtcdBackend
-package import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 package import EtcdMVCC
 import EtcdStateMachine
+package import EtcdToolSupport
 import Glibc
 import RuntimeCore
 import RuntimePosix

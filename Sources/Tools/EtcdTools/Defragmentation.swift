@@ -1,12 +1,21 @@
 //  Returns the free pages of a database file to the file system: `defrag`.
 
+import CommandLineParser
 import EtcdBackend
-import EtcdCommandLine
-import EtcdConfig
 import EtcdDataDirectory
+import EtcdToolSupport
 import RuntimeCore
 
 enum Defragmentation {
+    static let entry = ToolCommand(
+        use: "defrag --data-dir DIR",
+        short: "Defragment the database of a stopped member, to free disk space.",
+        example: """
+              # Defragment a stopped member. For running members, use "etcd-swift ctl defrag".
+              etcd-swift defrag --data-dir /var/lib/etcd-swift
+            """,
+        flags: [InstalledMember.requiredDirectoryFlag])
+
     static let command = ToolCommand(
         use: "defrag", short: "Defragments the storage of the etcd",
         flags: [

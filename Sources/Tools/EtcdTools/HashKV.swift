@@ -1,11 +1,11 @@
 //  `hashkv`: computes the hash of the keys in a database file. Members use the same hash to compare
 //  their data.
 
+import CommandLineParser
 import EtcdBackend
-import EtcdCommandLine
-import EtcdConfig
 import EtcdMVCC
 import EtcdProto
+import EtcdToolSupport
 
 enum HashKV {
     /// Returns the hash of the keys' history up to `revision`. Reads the file twice, and does not
@@ -35,6 +35,17 @@ enum HashKV {
             field("compactRevision", "Compact revision", response.compactRevision),
         ])
     }
+
+    static let entry = ToolCommand(
+        use: "hashkv FILE",
+        short: "Print the hash of the keys and their history in a database file.",
+        example: """
+              # Hash a stopped member's keys up to revision 1000, to compare it with another member
+              etcd-swift hashkv /var/lib/etcd-swift/member/snap/db --rev 1000
+            """,
+        flags: [
+            .text("rev", "Hash up to this revision; the latest by default.", placeholder: "N")
+        ])
 
     static let command = ToolCommand(
         use: "hashkv <filename>", short: "Prints the KV history hash of a given file",

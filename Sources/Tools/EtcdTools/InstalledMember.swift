@@ -1,15 +1,29 @@
 //  Finds the settings and the directories of this machine's member, in one way for all tools.
 
-package import EtcdCommandLine
+package import CommandLineParser
 package import EtcdConfig
 package import EtcdDataDirectory
 import EtcdProcessSupport
+package import EtcdToolSupport
 import Glibc
 import RuntimeCore
 import RuntimePosix
 
 /// The member that a command is about. The flags of the command override its settings.
 package struct InstalledMember {
+    static let configFlag = ToolFlag.text(
+        "config-file",
+        "Configuration of the member; by default, the ETCD_* variables and the settings of its "
+            + "systemd service.", placeholder: "PATH")
+    static let directoryFlag = ToolFlag.text(
+        "data-dir", "Data directory of the member; by default, that of its configuration.",
+        placeholder: "DIR")
+    static let walFlag = ToolFlag.text(
+        "wal-dir", "WAL directory, if it is not in the data directory.", placeholder: "DIR")
+    /// The directory of a member, for the entries of commands that read no configuration.
+    static let requiredDirectoryFlag = ToolFlag.text(
+        "data-dir", "The data directory; required.", placeholder: "DIR")
+
     private static let units = "/etc/systemd/system"
 
     /// The `ETCD_*` variables, completed by `--config-file`, or else by the member's service. `nil`

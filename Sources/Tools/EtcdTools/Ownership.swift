@@ -1,9 +1,9 @@
 //  Makes files that a tool has created as root accessible to the member, which runs as another
 //  user.
 
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
+import EtcdToolSupport
 import Glibc
 import RuntimeCore
 import RuntimePosix

@@ -3,15 +3,16 @@
 //  By default it makes the member the only one of its cluster, like `--force-new-cluster`, and
 //  prints a report. With `--from database` or `--from peers`, the member stays in its cluster.
 
+import CommandLineParser
 import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
+import EtcdToolSupport
 import EtcdWAL
 import Raft
 import RuntimeCore
@@ -207,6 +208,34 @@ struct QuorumRecovery {
         return lines
     }
 
+    static let entry = ToolCommand(
+        use: "recover --data-dir DIR",
+        short:
+            "Recover a cluster that has lost its quorum, by making one stopped member its only "
+            + "member. Writes that this member has not received are lost.",
+        example: examples,
+        flags: [
+            InstalledMember.requiredDirectoryFlag, InstalledMember.walFlag,
+            .text(
+                "initial-advertise-peer-urls",
+                "New peer URLs of the member; its current ones by default.", placeholder: "URLS"
+            ),
+        ] + storeFlags)
+
+    private static let examples = """
+          # Continue with this member alone. Stop all members, and copy the data directory first.
+          etcd-swift recover --data-dir /var/lib/etcd-swift
+
+          # Give up this member's data, and rejoin with the data of the other members.
+          # The cluster does not get the writes that only this member has.
+          etcd-swift recover --from peers --data-dir /var/lib/etcd-swift
+        """
+
+    /// The flags for the comparison of the member with its backups.
+    private static let storeFlags =
+        [.boolean("discard-newer", "Recover even if the backup store has newer writes.")]
+        + StoreAccess.flags
+
     static let command = ToolCommand(
         use: "recover",
         short: "Recovers a cluster that has lost its quorum, from one stopped member",
@@ -229,7 +258,7 @@ struct QuorumRecovery {
             .text(
                 "initial-advertise-peer-urls",
                 "New peer URLs of the member (default: its current peer URLs)"),
-        ] + ProgramCommand.recoverOptions, argumentsMax: 0,
+        ] + storeFlags, argumentsMax: 0,
         body: { invocation in
             var urls: [String]?
             if invocation.isGiven("initial-advertise-peer-urls") {

@@ -1,13 +1,31 @@
 //  The offline tools, as subcommands of the program and under the name `etcdutl`.
 
-package import EtcdCommandLine
+package import CommandLineParser
 import EtcdConfig
+package import EtcdToolSupport
 import RuntimeCore
 
 /// etcd's offline tools.
 ///
 /// Names, flags, output and exit codes are those of etcdutl 3.7; `check` and `recover` are our own.
 package enum RecoveryTools {
+    /// The entries of the commands that `run` has, in the order of the program's help.
+    package static let entries = [
+        ToolCommand(
+            use: "snapshot", short: "Save, list, inspect and restore backups.",
+            example: """
+                  # Save a backup, and show what it contains
+                  etcd-swift snapshot save backup.db
+                  etcd-swift snapshot status backup.db
+                """,
+            subcommands: [
+                SnapshotSave.entry, SnapshotStatus.entry, SnapshotList.entry, SnapshotRemove.entry,
+                SnapshotDismiss.entry, RestoreCommand.entry,
+            ]),
+        CheckCommand.entry, QuorumRecovery.entry, Defragmentation.entry, HashKV.entry,
+        StorageMigration.entry,
+    ]
+
     /// Runs one command.
     ///
     /// - Parameters:
@@ -76,11 +94,10 @@ package enum RecoveryTools {
                 use: "version", short: "Prints the version of \(program)", body: printVersion),
         ]
         // Under the name `etcdutl`, the help of etcd's commands is the same as in etcd.
-        let own = [CheckCommand.command, QuorumRecovery.command].map(\.name)
+        let entries = isUtility ? [CheckCommand.entry, QuorumRecovery.entry] : entries
         return ToolCommand(
             use: program, short: "", inheritedFlags: flags,
-            subcommands: commands.map { isUtility && !own.contains($0.name) ? $0 : $0.documented() }
-        )
+            subcommands: commands.map { $0.documented(among: entries) })
     }
 
     @Sendable

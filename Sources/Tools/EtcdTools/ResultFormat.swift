@@ -1,7 +1,7 @@
 //  Formats results for `--write-out`.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
+import EtcdToolSupport
 
 /// The result of a command: a list of values, each with its name in every output format.
 struct ToolResult: Sendable {

@@ -1,10 +1,10 @@
 //  Summarises a backup: `snapshot status`.
 
+import CommandLineParser
 import EtcdBackend
-import EtcdCommandLine
-import EtcdConfig
 import EtcdMVCC
 import EtcdStateMachine
+import EtcdToolSupport
 import RuntimeCore
 
 /// The hash and sizes of a database file.
@@ -82,6 +82,14 @@ struct SnapshotStatus: Sendable, Equatable {
     }
 
     private var versionText: String { version.map { "\($0)" } ?? "" }
+
+    static let entry = ToolCommand(
+        use: "status FILE",
+        short: "Show the hash, revision, number of keys and size of a backup file.",
+        example: """
+              # Check a backup, and show its revision and size
+              etcd-swift snapshot status backup.db --write-out table
+            """)
 
     static let command = ToolCommand(
         use: "status <filename>", short: "Gets backend snapshot status of a given file",

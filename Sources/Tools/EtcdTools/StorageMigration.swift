@@ -1,10 +1,11 @@
 //  Changes the schema of a database to that of another release: `migrate`.
 
+import CommandLineParser
 import EtcdBackend
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdStateMachine
+import EtcdToolSupport
 import EtcdWAL
 import RuntimeCore
 import RuntimePosix
@@ -13,6 +14,23 @@ import RuntimePosix
 /// version. So an older release accepts the data directory only after a downgrade of the cluster
 /// (Protocol/etcd-3.7.md 2.5).
 enum StorageMigration {
+    static let entry = ToolCommand(
+        use: "migrate --data-dir DIR --target-version X.Y",
+        short:
+            "Change the storage schema of a stopped member's database to that of another etcd "
+            + "release. A migration from etcd to etcd-swift does not need this.",
+        example: examples,
+        flags: [
+            InstalledMember.requiredDirectoryFlag,
+            .text("target-version", "The etcd release, at least 3.5.", placeholder: "X.Y"),
+            .boolean("force", "Set the schema version even if the checks fail."),
+        ])
+
+    private static let examples = """
+          # After a downgrade of the cluster, give a stopped member the storage schema of etcd 3.5
+          etcd-swift migrate --data-dir /var/lib/etcd-swift --target-version 3.5
+        """
+
     static let command = ToolCommand(
         use: "migrate",
         short: "Migrates schema of etcd data dir files to make them compatible with different etcd "

@@ -1,9 +1,9 @@
 //  Errors of the modules that read and write a member's files.
 
 import EtcdBackend
-import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMVCC
+import EtcdToolSupport
 import EtcdWAL
 import RuntimeCore
 

@@ -1,8 +1,8 @@
 //  `backup` of etcdctl for the v2 API: copies a member's data directory.
 
-import EtcdCommandLine
-package import EtcdConfig
+package import CommandLineParser
 import EtcdDataDirectory
+import EtcdToolSupport
 import Raft
 import RuntimePosix
 

@@ -1,10 +1,8 @@
-//  The advice after mistakes of new users: wrong commands, incomplete URLs and copied text.
+//  The advice after mistakes of new users: incomplete URLs and copied text.
 
 import EtcdConfig
 import TestSupport
 import Testing
-
-private func words(_ line: String) -> [String] { line.split(separator: " ").map(String.init) }
 
 /// A setting, a value with a mistake, a part of the advice, and the value that was meant.
 private let badValues: [(String, String, String, String)] = [
@@ -33,54 +31,19 @@ private let badValues: [(String, String, String, String)] = [
 
 @Suite("Advice", .oneAtATime)
 struct AdviceTests {
-    @Test("help and version are commands, too")
-    func commands() {
-        for (command, flag) in [("help", "--help"), ("version", "--version")] {
-            #expect("\(load([command]))" == "\(load([flag]))")
-        }
-        #expect(failure(load(["help", "nosuch"])).message.hasPrefix("there is no command"))
-    }
-
-    @Test(
-        "an error is followed by its correction, and not by the usage",
-        arguments: [
-            ("put a b", "correct: etcd-swift ctl put a b"),
-            ("member list", "correct: etcd-swift ctl member list"),
-            ("-w table endpoint status", "correct: etcd-swift ctl -w table endpoint status"),
-            ("--user root:secret get a", "correct: etcd-swift ctl --user *** get a"),
-            ("user add root:secret", "correct: etcd-swift ctl user add ***"),
-            ("ls /", "correct: ETCDCTL_API=2 etcd-swift ctl ls /"),
-            ("start --name a", "correct: etcd-swift --name a"),
-            ("diagnos", "did you mean etcd-swift diagnose?"),
-            ("membr list", "did you mean etcd-swift ctl member?"),
-            ("--enable-v2 false", "correct: --enable-v2=false"),
-            ("–name a —data-dir b", "correct: etcd-swift --name a --data-dir b"),
-            ("--data–dir b", "correct: etcd-swift --data-dir b"),
-            ("--name\u{A0}a", "correct: etcd-swift --name a"),
-            ("--data-dir “a b”", "correct: etcd-swift --data-dir \"a b\""),
-            ("config check –name a", "correct: etcd-swift config check --name a"),
-            ("–discovery-password secret", "correct: etcd-swift --discovery-password ***"),
-            ("--name put --nosuch", "flag provided but not defined: -nosuch"),
-        ])
-    func commandLines(line: String, advice: String) {
-        let lines = failure(load(words(line))).message.split(separator: "\n")
-        #expect(lines.dropLast().last?.trimmingBlanks == advice, "\(lines)")
-        #expect(lines.count <= 5)
-    }
-
     @Test("mistakes in values are named in flags, variables and files", arguments: badValues)
     func values(name: String, value: String, advice: String, meant: String) {
         let variable = Setting.variable(for: name)
         func file(_ text: String) -> ConfigOutcome {
-            load(["config", "check", "--config-file=/c"], files: ["/c": text])
+            load(["--config-file=/c"], files: ["/c": text], for: .check)
         }
         for (outcome, line) in [
-            (load(["config", "check", "--\(name)", value]), "--\(name) \(meant)"),
-            (load(["config", "check"], [variable: value]), "\(variable)=\(meant)"),
+            (load(["--\(name)", value], for: .check), "--\(name) \(meant)"),
+            (load([], [variable: value], for: .check), "\(variable)=\(meant)"),
             (file("\(variable)=\(value)"), "\(variable)=\"\(meant)\""),
             (file("\(name): '\(value)'"), "\(name): " + (Int(meant) == nil ? "'\(meant)'" : meant)),
         ] {
-            let text = if case .check(let text, _) = outcome { text } else { failure(outcome).0 }
+            let text = if case .report(let text, _) = outcome { text } else { failure(outcome).0 }
             #expect(text.contains(advice), "\(text)")
             #expect(text.contains("   correct: \(line)\n"), "\(text)")
         }
@@ -117,21 +80,5 @@ struct AdviceTests {
         let file = "# 名称：一，二\nETCD_NAME=成员\nETCD_DATA_DIR=/home/o'brien/数据\n"
         #expect(
             check(["--config-file=/c"], files: ["/c": file]).text == "configuration: no problems\n")
-    }
-
-    @Test(
-        "tools get advice about flags, but not about keys, values and passwords",
-        arguments: [
-            ("get a --endpoints=h：1", true, "correct: ctl get a --endpoints=h:1"),
-            ("put a “b c”", false, "correct: ctl put a \"b c\""),
-            ("member add a --peer-urls h:1", true, "correct: --peer-urls http://h:1"),
-            ("del a\u{A0}--prefix", false, "correct: ctl del a --prefix"),
-            ("put 键：一 a—b", true, ""), ("get --prefix 键：一", false, ""),
-            ("put -- a “b”", true, ""), ("get a --user root:a，b", true, ""),
-        ])
-    func tools(line: String, hasFailed: Bool, advice: String) {
-        let text = CommandLineAdvice.forTool(
-            program: "ctl", words(line), environment: [:], hasFailed: hasFailed)
-        #expect(text.split(separator: "\n").last?.trimmingBlanks ?? "" == advice)
     }
 }

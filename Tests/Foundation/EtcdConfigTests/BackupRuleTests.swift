@@ -34,7 +34,7 @@ import Testing
         let arguments = ["--backup-url=s3://b", "--backup-recipients", value]
         let (text, code) = check(arguments)
         #expect(code != 0 && text.contains("this is a secret key"))
-        #expect(!"\(text) \(load(["config", "print"] + arguments))".contains("SKSCG45"))
+        #expect(!"\(text) \(load(arguments, for: .print))".contains("SKSCG45"))
     }
 
     @Test(

@@ -149,22 +149,15 @@ struct CommandLineTests {
         "shows the help regardless of other arguments",
         arguments: ["-h", "--help", "-help", "--help=false"])
     func help(_ word: String) {
-        for words in [[word], ["--name", "a", word, "--bogus"], ["config", "check", word]] {
-            guard case .help(let text) = load(words) else {
-                Issue.record("no help for \(words)")
-                continue
-            }
-            #expect(text.contains("--name 'default'"))
+        for words in [[word], ["--name", "a", word, "--bogus"]] {
+            #expect("\(load(words)) \(load(words, for: .check))" == "help help")
         }
     }
 
     @Test("--version prints etcd's lines and an additional one")
     func version() {
-        guard case .version(let text) = load(["--version", "--name=a"]) else {
-            Issue.record("no version")
-            return
-        }
-        let lines = text.split(separator: "\n")
+        #expect("\(load(["--version", "--name=a"]))" == "version")
+        let lines = ProgramVersion.text.split(separator: "\n")
         #expect(
             lines.map { $0.split(separator: ":")[0] } == [
                 "etcd Version", "Git SHA", "Go Version", "Go OS/Arch", "etcd-swift Version",
@@ -183,12 +176,6 @@ struct CommandLineTests {
         #expect(failure(load(["--emulated-version=3.2"])).code == 2)
         let holds = [[], ["--emulated-version=3.7"]].map { started(load($0))?.holdsVersion }
         #expect(holds == [true, false])
-    }
-
-    @Test("`config` without a command lists its commands")
-    func configCommands() {
-        #expect(failure(load(["config"])).code == 2)
-        #expect(failure(load(["config", "chek"])).message.hasPrefix("\"chek\" is not a config"))
     }
 
     @Test(

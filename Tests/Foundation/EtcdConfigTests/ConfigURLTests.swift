@@ -1,5 +1,6 @@
 //  URLs in settings.
 
+import CommandLineParser
 import EtcdConfig
 import TestSupport
 import Testing

@@ -10,14 +10,14 @@ struct MissingFile: Error, CustomStringConvertible {
 
 func load(
     _ arguments: [String], _ environment: [String: String] = [:], files: [String: String] = [:],
-    host: ConfigHost = ConfigHost()
+    host: ConfigHost = ConfigHost(), for purpose: ConfigLoader.Purpose = .run
 ) -> ConfigOutcome {
     ConfigLoader.load(
         arguments: arguments, environment: environment,
         readFile: { path in
             guard let text = files[path] else { throw MissingFile(path: path) }
             return Array(text.utf8)
-        }, host: host)
+        }, host: host, for: purpose)
 }
 
 /// The configuration, or `nil` and an issue.
@@ -51,8 +51,8 @@ func check(
     _ arguments: [String], _ environment: [String: String] = [:], files: [String: String] = [:],
     host: ConfigHost = ConfigHost()
 ) -> (text: String, code: Int32) {
-    let outcome = load(["config", "check"] + arguments, environment, files: files, host: host)
-    guard case .check(let text, let code) = outcome else {
+    let outcome = load(arguments, environment, files: files, host: host, for: .check)
+    guard case .report(let text, let code) = outcome else {
         Issue.record("expected the result of a check, got \(outcome)")
         return ("", -1)
     }
@@ -63,8 +63,8 @@ func check(
 func printed(
     _ arguments: [String], _ environment: [String: String] = [:], files: [String: String] = [:]
 ) -> String {
-    switch load(["config", "print"] + arguments, environment, files: files) {
-    case .print(let text), .check(let text, _): text
+    switch load(arguments, environment, files: files, for: .print) {
+    case .report(let text, _): text
     default: ""
     }
 }

@@ -1,5 +1,5 @@
 //  The manual and the sample files in config/ agree with the table of settings.
-//  CONFIG_MANUAL_REWRITE=1 regenerates the manual's tables and the recorded help.
+//  CONFIG_MANUAL_REWRITE=1 regenerates the manual's tables.
 
 import EtcdConfig
 import Glibc
@@ -89,16 +89,6 @@ struct ManualTests {
         let expected = "\(head)\(start)\(manualTables())\(end)\(tail)"
         if rewrites { try write(expected, to: "config/README.md") }
         #expect(manual == expected || rewrites, "run with CONFIG_MANUAL_REWRITE=1")
-    }
-
-    @Test("--help prints the recorded text")
-    func help() throws {
-        guard case .help(let shown) = load(["--help"]) else {
-            Issue.record("no help")
-            return
-        }
-        if rewrites { try write(shown, to: "config/help.txt") }
-        #expect(try text(of: "config/help.txt") == shown, "run with CONFIG_MANUAL_REWRITE=1")
     }
 
     @Test("--help begins with one screen, whose commands and flags exist")

@@ -188,8 +188,8 @@ struct ConfigFileTests {
             #"{"a": 1}"#,
         ]
         for name in names {
-            let first = load(["config", "print", "--name", name])
-            guard case .print(let text) = first else { return #expect(Bool(false)) }
+            let first = load(["--name", name], for: .print)
+            guard case .report(let text, exitCode: 0) = first else { return #expect(Bool(false)) }
             #expect(
                 started(load(["--config-file=/c"], files: ["/c": text]))?.name == name, "\(text)")
         }
@@ -199,8 +199,8 @@ struct ConfigFileTests {
         "`config print` fails for a file that is missing, malformed or invalid",
         arguments: [[:], ["/c.yml": "name: [a"], ["/c.yml": "heartbeat-interval: 90000"]])
     func printedWithErrors(files: [String: String]) {
-        let outcome = load(["config", "print", "--config-file=/c.yml"], files: files)
-        guard case .check(let text, exitCode: 1) = outcome else {
+        let outcome = load(["--config-file=/c.yml"], files: files, for: .print)
+        guard case .report(let text, exitCode: 1) = outcome else {
             Issue.record("\(outcome)")
             return
         }

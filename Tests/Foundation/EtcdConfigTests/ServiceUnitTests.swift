@@ -1,5 +1,6 @@
 //  The settings that tools find in the units of packages, and in hand-written ones.
 
+import CommandLineParser
 import RuntimeCore
 import TestSupport
 import Testing

@@ -334,7 +334,7 @@ def test_shell_reads_its_completion(shell):
 
 def test_wrong_requests_for_documents():
     for wrong in (["completion"], ["completion", "csh"], ["completion", "bash", "x"],
-                  ["man", "x"]):
+                  ["man", "x"], ["help", "x"], ["config"], ["config", "chek"]):
         assert harness.run([harness.OURS, *wrong]).returncode == 2, wrong
 
 

@@ -1,5 +1,6 @@
 //  Names, slots and retention of scheduled backups.
 
+import CommandLineParser
 import EtcdConfig
 import Raft
 import RuntimeCore

@@ -1,5 +1,6 @@
 //  The sources of S3 credentials. A function stands for all servers, so that no test has a socket.
 
+import CommandLineParser
 import EtcdBackupPolicy
 import EtcdConfig
 import EtcdHTTPClient

@@ -1,6 +1,6 @@
 //  Discovery URLs, proxies, and the command line of `discovery`.
 
-import EtcdConfig
+import CommandLineParser
 import EtcdHTTPClient
 import EtcdNet
 import RuntimeCore

@@ -1,6 +1,5 @@
 //  Both discovery protocols, with a service in memory.
 
-import EtcdConfig
 import Logging
 import RuntimeCore
 import TestSupport

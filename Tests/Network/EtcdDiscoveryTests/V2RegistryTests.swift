@@ -1,6 +1,5 @@
 //  v2 discovery over loopback.
 
-import EtcdConfig
 import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdNet

@@ -1,7 +1,7 @@
 //  The input of `txn`, and the lines of `watch -i`.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 import TestSupport
 import Testing

@@ -1,8 +1,8 @@
 //  The parts of `history` and `undo` that need no cluster.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
 import EtcdProto
+import EtcdToolSupport
 import EtcdTools
 import RuntimeCore
 import TestSupport

@@ -3,7 +3,7 @@
 import TestSupport
 import Testing
 
-@testable import EtcdConfig
+@testable import CommandLineParser
 @testable import EtcdCtl
 
 @Suite(.oneAtATime) struct V2CommandLineTests {

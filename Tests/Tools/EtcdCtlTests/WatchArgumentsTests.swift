@@ -1,8 +1,8 @@
 //  Keys and commands of `watch`, from the command line and from variables.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 import TestSupport
 import Testing

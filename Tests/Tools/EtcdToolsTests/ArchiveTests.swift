@@ -4,12 +4,12 @@
 import EtcdAuth
 import EtcdBackend
 import EtcdBackup
-import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdLease
 import EtcdMVCC
 import EtcdProto
 import EtcdStateMachine
+import EtcdToolSupport
 import Raft
 import RuntimeCore
 import RuntimePosix

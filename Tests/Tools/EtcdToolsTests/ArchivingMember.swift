@@ -3,13 +3,13 @@
 import Crypto
 import EtcdBackend
 import EtcdBackup
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdProto
 import EtcdReplica
 import EtcdStateMachine
+import EtcdToolSupport
 import Logging
 import Raft
 import RuntimeCore

@@ -1,10 +1,10 @@
 //  The check finds everything that would prevent a startup, with its position.
 
-import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
+import EtcdToolSupport
 import EtcdWAL
 import Raft
 import RuntimeCore

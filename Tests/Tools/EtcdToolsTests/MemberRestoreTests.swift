@@ -1,9 +1,9 @@
 //  A restore with the member's own configuration: its members, its directories and its old data.
 
 import EtcdBackend
-import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMembership
+import EtcdToolSupport
 import Glibc
 import Raft
 import RuntimeCore

@@ -1,9 +1,9 @@
 //  A cluster with one member of three, and all its data.
 
-import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
+import EtcdToolSupport
 import EtcdWAL
 import Raft
 import RuntimeCore

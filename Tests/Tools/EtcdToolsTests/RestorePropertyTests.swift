@@ -1,13 +1,13 @@
 //  Random writes and corrupted backup stores, through the code of `list --check`, `restore` and
 //  `undo`.
 
+import CommandLineParser
 import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
-import EtcdConfig
 import EtcdMVCC
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
 import TestSupport

@@ -1,6 +1,6 @@
 //  Results in the formats of etcd's tools.
 
-import EtcdCommandLine
+import EtcdToolSupport
 import TestSupport
 import Testing
 

@@ -2,12 +2,12 @@
 
 import Crypto
 import EtcdBackend
-import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
+import EtcdToolSupport
 import EtcdWAL
 import Raft
 import RuntimeCore

@@ -1,11 +1,11 @@
 //  Migrations of a stopped member's database: `migrate`.
 
 import EtcdBackend
-import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdProto
 import EtcdStateMachine
+import EtcdToolSupport
 import EtcdWAL
 import Raft
 import RuntimeCore

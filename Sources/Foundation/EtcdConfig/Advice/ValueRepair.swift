@@ -1,12 +1,14 @@
 //  Finds common mistakes in the value of a setting, and computes the value that was probably meant.
 
+import CommandLineParser
+
 /// The corrected value of a setting, with a description of the mistakes that were corrected.
-struct ValueRepair {
-    private(set) var text: String
+package struct ValueRepair {
+    package private(set) var text: String
     /// The parts that do not belong in the value, such as `a comment`.
     private(set) var extras: [String] = []
     /// The corrections that it needs, such as `add http://`.
-    private(set) var instructions: [String] = []
+    package private(set) var instructions: [String] = []
 
     static let quotes = "the quotes"
 
@@ -35,7 +37,7 @@ struct ValueRepair {
     }
 
     /// Repairs only the form of a list of URLs, each with an optional `NAME=` before it.
-    init(urls: String, ofFlag name: String) {
+    package init(urls: String, ofFlag name: String) {
         text = urls
         completeURLs(ofFlag: name)
     }

@@ -1,5 +1,7 @@
 //  The text form of the keys that encrypt backups (https://c2sp.org/age).
 
+package import CommandLineParser
+
 /// An X25519 key of the age format: a recipient, which is public, or an identity, which is secret.
 package struct AgeKey: Sendable, Hashable {
     static let identityPrefix = "AGE-SECRET-KEY-"

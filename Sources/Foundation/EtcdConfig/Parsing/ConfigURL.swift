@@ -1,6 +1,7 @@
 //  A URL in a setting, validated as in etcd. Its text is kept, because member IDs are computed from
 //  it.
 
+package import CommandLineParser
 import Glibc
 import RuntimeCore
 
@@ -169,12 +170,5 @@ extension ConfigURL {
 }
 
 extension StringProtocol {
-    var withoutQuotes: String { String(filter { $0 != "\"" && $0 != "'" }) }
-
-    /// The text without surrounding whitespace and line breaks.
-    package var trimmingBlanks: String {
-        var text = Substring(self)
-        while let last = text.last, last.isWhitespace { text.removeLast() }
-        return String(text.drop { $0.isWhitespace })
-    }
+    package var withoutQuotes: String { String(filter { $0 != "\"" && $0 != "'" }) }
 }

@@ -1,6 +1,8 @@
 //  The INI-style file: KEY=VALUE, parsed like systemd's EnvironmentFile; section headings in
 //  brackets are ignored.
 
+import CommandLineParser
+
 /// The assignments of a KEY=VALUE file.
 struct KeyValueFile {
     struct Entry: Hashable {

@@ -1,22 +1,24 @@
 //  The command line of a member. Unlike etcd's parser, this one continues after an error, so that
 //  all errors are reported at once.
 
+package import CommandLineParser
+
 /// The flags of a member, with their values as text.
-struct MemberArguments {
+package struct MemberArguments {
     /// The flags that are settings, each with the name or alias that was written. `value` is `nil`
     /// for a boolean without `=`.
-    var flags: [(flag: ToolFlag, value: String?)] = []
+    package var flags: [(flag: ToolFlag, value: String?)] = []
     /// The errors, with the messages of Go's flag package. etcd would report only the first.
     var errors: [String] = []
     /// The first argument that does not belong to a flag.
-    var stray: String?
+    package var stray: String?
     /// The names of the flags that are among `Setting.ignoredFlags`.
     var ignored: [String] = []
-    var wantsHelp = false
+    package var wantsHelp = false
     var wantsVersion = false
     var configFile: String?
 
-    init(_ words: [String]) {
+    package init(_ words: [String]) {
         let help = ToolFlag.boolean("help", "", shorthand: "h")
         var parser = FlagParser(words, flags: [help] + ToolFlag.ofMember, dialect: .go)
         while !wantsHelp, stray == nil, let token = parser.next() {
@@ -34,6 +36,15 @@ struct MemberArguments {
             case .invalid(_, _, let message): errors.append(message)
             }
         }
+    }
+
+    /// The correction for `--pre-vote false`; `nil` unless `stray` is such a value.
+    var booleanAdvice: String? {
+        guard let stray, (try? GoSyntax.bool(stray)) != nil, let last = flags.last,
+            last.value == nil
+        else { return nil }
+        return "   a boolean flag takes its value after an equals sign\n   correct: "
+            + "--\(last.flag.name)=\(stray)\n"
     }
 
     private mutating func add(_ flag: ToolFlag, _ value: String?) {

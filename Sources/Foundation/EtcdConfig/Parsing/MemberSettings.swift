@@ -1,5 +1,6 @@
 //  Reads the configuration of this machine's member for a tool.
 
+import CommandLineParser
 import RuntimeCore
 
 /// The configuration of a member, as far as the offline tools need it. Errors in other settings are

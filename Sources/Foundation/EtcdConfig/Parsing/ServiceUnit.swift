@@ -1,5 +1,7 @@
 //  Reads the settings that a systemd service gives to its member.
 
+import CommandLineParser
+
 /// A service of systemd, as `systemctl show` describes it.
 package struct ServiceUnit: Sendable {
     /// The lines of that output, such as `User=etcd`.

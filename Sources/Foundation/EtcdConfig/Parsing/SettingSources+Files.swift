@@ -1,5 +1,7 @@
 //  Reads the file of --config-file in either format.
 
+import CommandLineParser
+
 extension SettingSources {
     /// Reads the settings from the text of a configuration file.
     ///

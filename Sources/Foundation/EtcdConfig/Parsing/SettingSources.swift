@@ -1,6 +1,8 @@
 //  Merges flags, variables and files: a flag overrides a variable, a variable a KEY=VALUE file; a
 //  YAML file replaces everything else. Overridden settings are reported.
 
+import CommandLineParser
+
 /// Collects the settings, with notices and problems about their sources.
 struct SettingSources {
     var settings = Settings()

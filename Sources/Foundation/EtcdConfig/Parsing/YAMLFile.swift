@@ -1,5 +1,7 @@
 //  The YAML (or JSON) file of --config-file, flattened into settings by their YAML keys.
 
+import CommandLineParser
+
 /// The values of a YAML file.
 struct YAMLFile {
     struct Entry: Hashable {

@@ -1,6 +1,7 @@
 //  Parses a YAML document into a tree with libyaml, by the rules of etcd's YAML library.
 
 import CYAML
+import CommandLineParser
 
 /// A value of a YAML document. Aliases and merge keys are resolved.
 struct YAMLNode {

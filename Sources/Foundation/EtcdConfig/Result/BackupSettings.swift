@@ -1,5 +1,7 @@
 //  The settings of scheduled backups (`--backup-url`), and the location of backups.
 
+package import CommandLineParser
+
 package struct BackupSettings: Sendable, Hashable {
     package let location: BackupLocation
     /// The time between backups. It is a whole number of seconds, and never 0.
@@ -85,7 +87,7 @@ package struct S3Settings: Sendable, Hashable {
     }
 
     /// The settings `--backup-s3-*` as flags of a tool.
-    static let flags: [ToolFlag] = Setting.backup.filter { $0.name.hasPrefix("backup-s3-") }
+    package static let flags: [ToolFlag] = Setting.backup.filter { $0.name.hasPrefix("backup-s3-") }
         .map {
             $0.kind == .bool
                 ? .boolean($0.name, $0.help) : .text($0.name, $0.help, initial: $0.standard)

@@ -1,5 +1,7 @@
 //  The discovery method for the members of a new cluster, if they are not listed.
 
+import CommandLineParser
+
 package enum DiscoverySettings: Sendable, Hashable {
     /// A token in the v2 key space of another cluster.
     case service(Service)

@@ -1,5 +1,6 @@
 //  The validated configuration of the daemon.
 
+package import CommandLineParser
 package import RuntimeCore
 
 /// The complete configuration of a member or a v2 proxy, after validation and with all defaults

@@ -1,5 +1,7 @@
 //  The feature gates of etcd 3.6 and 3.7, which `--feature-gates` sets.
 
+import CommandLineParser
+
 /// A gate with etcd's name as raw value. `ServerConfig.featureGates` contains the enabled ones.
 package enum FeatureGate: String, Sendable, CaseIterable {
     case allAlpha = "AllAlpha"

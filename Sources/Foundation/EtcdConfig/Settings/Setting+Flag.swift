@@ -1,8 +1,10 @@
 //  The settings as flags, for the parser and for completions.
 
+package import CommandLineParser
+
 extension ToolFlag {
     /// All flags of a member except `--help`. Deprecated aliases and ignored flags are hidden.
-    static let ofMember: [ToolFlag] = {
+    package static let ofMember: [ToolFlag] = {
         var flags: [ToolFlag] = [
             .text("config-file", "Read the settings from this file."),
             .boolean("version", "Show the version."),
@@ -10,9 +12,10 @@ extension ToolFlag {
         flags += Setting.ignoredFlags.map { ToolFlag.boolean($0, "").hidden() }
         for setting in Setting.all {
             flags += ([setting.name] + setting.aliases).map { name in
-                ToolFlag(
-                    name: name, kind: setting.kind == .bool ? .boolean : .text, help: setting.help,
-                    initial: "", choices: setting.choices, isHidden: name != setting.name)
+                var flag: ToolFlag =
+                    setting.kind == .bool ? .boolean(name, setting.help) : .text(name, setting.help)
+                flag.choices = setting.choices
+                return flag.hidden(name != setting.name)
             }
         }
         return flags
@@ -20,6 +23,11 @@ extension ToolFlag {
 }
 
 extension Setting {
+    /// Returns the setting that a misspelt flag probably means.
+    static func similar(to name: String) -> String? {
+        closest(to: name, among: all.map(\.name) + ["config-file", "version", "help"])
+    }
+
     /// Whether the value is the path of a file or a directory.
     var isPath: Bool {
         let others = ["audit-log", "discovery-cert", "discovery-key", "discovery-cacert"]
@@ -51,4 +59,19 @@ extension Setting {
         "auth-token": ["simple", "jwt,"],
         "logger": ["zap"],
     ]
+}
+
+extension ValueForm {
+    /// Returns `nil` unless the setting is a boolean, a number or a duration.
+    init?(_ setting: Setting) {
+        let kind: ToolFlag.Kind =
+            switch setting.kind {
+            case .bool: .boolean
+            case .uint(let bits): .unsigned(bits: bits)
+            case .int: .signed
+            case .duration: .duration
+            case .string, .urls, .list, .choice, .gates: .text
+            }
+        self.init(kind, name: setting.name, help: setting.help)
+    }
 }

@@ -1,5 +1,7 @@
 //  The parsed value of a setting.
 
+package import CommandLineParser
+
 package enum SettingValue: Sendable, Hashable {
     case text(String)
     case flag(Bool)

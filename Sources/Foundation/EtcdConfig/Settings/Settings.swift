@@ -1,5 +1,7 @@
 //  All settings with their values and origins, for the checks and for `config print`.
 
+import CommandLineParser
+
 /// The source of a value.
 package enum SettingOrigin: Sendable, Hashable {
     case standard
@@ -151,7 +153,7 @@ package struct Settings: Sendable {
     }
 
     /// Quotes a text as one word of a shell command.
-    static func shellQuoted(_ text: String) -> String {
+    package static func shellQuoted(_ text: String) -> String {
         let isPlain =
             !text.isEmpty
             && text.allSatisfy {

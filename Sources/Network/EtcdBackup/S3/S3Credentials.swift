@@ -1,7 +1,7 @@
 //  The credentials for an S3-compatible store, and the profiles in which AWS's tools keep them.
 
+import CommandLineParser
 import EtcdBackupPolicy
-import EtcdConfig
 import RuntimeCore
 import RuntimePosix
 

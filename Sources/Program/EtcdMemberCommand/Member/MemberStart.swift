@@ -6,7 +6,6 @@ import EtcdAdmissionIO
 import EtcdAuth
 import EtcdBackupPolicy
 import EtcdClient
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdHTTPClient
@@ -19,6 +18,7 @@ import EtcdProcessSupport
 import EtcdReplica
 import EtcdRequests
 import EtcdStateMachine
+import EtcdToolSupport
 import EtcdTransport
 import Logging
 import NIOCore

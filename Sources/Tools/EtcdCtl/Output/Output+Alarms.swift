@@ -1,7 +1,7 @@
 //  Responses about alarms.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 
 extension Output {
     func show(_ response: AlarmResponse) throws(ToolError) {

@@ -1,7 +1,7 @@
 //  What endpoints return: health, status and hashes.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 struct EndpointHealth: Sendable {

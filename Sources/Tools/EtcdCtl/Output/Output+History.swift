@@ -1,7 +1,7 @@
 //  The history of keys.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 extension Output {

@@ -1,7 +1,7 @@
 //  Responses of the KV service.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 extension Output {

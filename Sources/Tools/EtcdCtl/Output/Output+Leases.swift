@@ -1,8 +1,8 @@
 //  Responses of the Lease service. Their JSON is that of types of Go's client library, which embed
 //  the header.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import Protobuf
 import RuntimeCore
 

@@ -1,7 +1,7 @@
 //  Responses of the Cluster service.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 
 extension Output {
     func show(_ response: MemberAddResponse) throws(ToolError) {

@@ -1,8 +1,8 @@
 //  The permissions of a role.
 
 import EtcdClient
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 extension Output {

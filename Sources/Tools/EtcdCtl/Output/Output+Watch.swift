@@ -1,7 +1,7 @@
 //  Responses of the Watch service.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 
 extension Output {
     func show(_ response: WatchResponse) throws(ToolError) {

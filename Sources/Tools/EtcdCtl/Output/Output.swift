@@ -1,8 +1,8 @@
 //  Writes results in the chosen format: `--write-out` and `--hex`.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
 import EtcdProto
+import EtcdToolSupport
 import JSON
 import RuntimeCore
 

@@ -1,6 +1,6 @@
 //  Text for standard output. Keys and values are copied byte by byte, valid UTF-8 or not.
 
-import EtcdCommandLine
+import EtcdToolSupport
 import RuntimeCore
 
 /// Bytes for standard output, built by string interpolation. `"\(key)"` copies the bytes of a key,

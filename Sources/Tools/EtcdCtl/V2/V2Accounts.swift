@@ -1,6 +1,6 @@
 //  Requests to the v2 auth API: users and roles.
 
-import EtcdConfig
+import CommandLineParser
 import EtcdHTTPClient
 import EtcdNet
 import JSON

@@ -1,13 +1,13 @@
 //  Requests to the v2 API of a cluster, one endpoint after the other, with the errors of etcd's
 //  client library.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdDiscovery
 import EtcdHTTPClient
 import EtcdNet
 import EtcdTLS
+import EtcdToolSupport
 import Glibc
 import JSON
 import NIOCore

@@ -1,5 +1,6 @@
 //  The help texts of etcdctl for the v2 API.
 
+import CommandLineParser
 import EtcdConfig
 
 enum V2Help {

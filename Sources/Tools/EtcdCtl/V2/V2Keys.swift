@@ -1,7 +1,7 @@
 //  Requests to the v2 keys API.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
+import EtcdToolSupport
 import RuntimeCore
 
 /// A client for the v2 keys API, which takes its arguments and options from a command line.

@@ -1,7 +1,8 @@
 //  etcdctl for the v2 API: the tree of its commands, and how a command line is run.
 
-import EtcdCommandLine
+import CommandLineParser
 import EtcdConfig
+import EtcdToolSupport
 
 struct V2Program {
     private static let flags: [ToolFlag] = [

@@ -1,7 +1,7 @@
 //  Responses of the v2 keys API, and how etcdctl shows them.
 
-import EtcdCommandLine
 import EtcdHTTPClient
+import EtcdToolSupport
 import JSON
 import NIOCore
 import NIOHTTP1

@@ -1,11 +1,11 @@
 //  The connection settings of etcdctl for the v2 API, from flags and variables.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdDiscovery
 import EtcdNet
 import EtcdTLS
+import EtcdToolSupport
 import Glibc
 
 struct V2Settings {

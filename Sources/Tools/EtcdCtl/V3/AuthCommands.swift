@@ -1,10 +1,10 @@
 //  `auth`: enables and disables users and permissions.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 
 enum AuthCommands {
     static let command = ToolCommand(

@@ -1,12 +1,12 @@
 //  `check perf` and `check datascale`: load tests of a cluster.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdHTTPClient
 import EtcdNet
 import EtcdProto
 import EtcdTLS
+import EtcdToolSupport
 import NIOCore
 import NIOPosix
 import RuntimeCore

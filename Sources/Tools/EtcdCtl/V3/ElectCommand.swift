@@ -1,10 +1,10 @@
 //  `elect`: takes part in an election, or observes it.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum ElectCommand {

@@ -1,11 +1,11 @@
 //  `endpoint`: health, status and hashes, endpoint by endpoint.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdHTTPClient
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import NIOCore
 import RuntimeCore
 

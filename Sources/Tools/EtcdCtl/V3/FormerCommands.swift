@@ -1,7 +1,7 @@
 //  The commands and flags that etcdctl 3.3 to 3.5 have, and that later releases have dropped.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
+import EtcdToolSupport
 
 enum FormerCommands {
     /// Adds the former commands and flags to those of etcdctl 3.7.

@@ -1,10 +1,10 @@
 //  `get`: reads a key or a range of keys.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum GetCommand {

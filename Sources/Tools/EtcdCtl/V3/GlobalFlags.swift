@@ -1,7 +1,8 @@
 //  The flags of all commands, and their variables.
 
-import EtcdCommandLine
+import CommandLineParser
 import EtcdConfig
+import EtcdToolSupport
 import Glibc
 import RuntimeCore
 

@@ -1,9 +1,9 @@
 //  `put`, `del` and `compaction`.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum PutCommand {

@@ -1,10 +1,10 @@
 //  `lease`: grants, renews, lists and revokes leases.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum LeaseCommands {

@@ -1,10 +1,10 @@
 //  `lock`: holds a lock until it is interrupted, or while a command runs.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import NIOCore
 import RuntimeCore
 

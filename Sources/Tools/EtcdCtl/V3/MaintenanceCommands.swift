@@ -1,10 +1,10 @@
 //  `alarm`, `defrag`, `downgrade`, `move-leader` and `snapshot`.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import NIOCore
 import RuntimeCore
 

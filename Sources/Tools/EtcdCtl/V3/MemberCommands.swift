@@ -1,10 +1,10 @@
 //  `member`: shows and changes the members of the cluster.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdMembership
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum MemberCommands {

@@ -1,10 +1,10 @@
 //  `make-mirror`: copies keys to another cluster, and then every change of them.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum MirrorCommand {

@@ -1,9 +1,9 @@
 //  `role`: roles and their permissions.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum RoleCommands {

@@ -1,9 +1,9 @@
 //  `txn`: reads conditions and operations from standard input, and carries them out together.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum TxnCommand {

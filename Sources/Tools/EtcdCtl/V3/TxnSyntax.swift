@@ -1,9 +1,9 @@
 //  The syntax of conditions and operations in the input of `txn`, and of lines in that of `watch
 //  -i`.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
 import EtcdProto
+import EtcdToolSupport
 import Glibc
 import RuntimeCore
 

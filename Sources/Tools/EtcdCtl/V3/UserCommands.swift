@@ -1,9 +1,9 @@
 //  `user`: users, their passwords and roles.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdProto
+import EtcdToolSupport
 
 enum UserCommands {
     static let command = ToolCommand(

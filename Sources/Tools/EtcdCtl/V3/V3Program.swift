@@ -1,7 +1,8 @@
 //  etcdctl for the v3 API: the tree of its commands.
 
-import EtcdCommandLine
+import CommandLineParser
 import EtcdConfig
+import EtcdToolSupport
 import Glibc
 import RuntimeCore
 
@@ -40,9 +41,9 @@ enum V3Program {
             // Under the name `etcdctl`, the help lists only the commands that etcd's client has.
             command.isHidden = calledAs == nil
             command.needsWholeName = true
-            root.subcommands.append(command.documented(below: ["ctl"]))
+            root.subcommands.append(command)
         }
-        if calledAs != nil { root.example = ProgramCommand.example(of: "ctl") }
+        if calledAs != nil { root.example = EtcdCtl.entry.example }
         return root
     }
 

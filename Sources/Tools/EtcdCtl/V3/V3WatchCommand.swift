@@ -1,10 +1,10 @@
 //  `watch`: shows the events of keys, or runs a command for each of them.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import Glibc
 import NIOPosix
 import RuntimeCore

@@ -1,10 +1,10 @@
 //  The arguments of `watch`: keys, from the command line or from variables, and a command after
 //  `--`.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdProto
+import EtcdToolSupport
 import Glibc
 import RuntimeCore
 

@@ -1,8 +1,8 @@
 //  Rules about the database: alarms, data inconsistency, corruption and space.
 
-import EtcdCommandLine
 import EtcdMVCC
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 extension Diagnosis {

@@ -1,7 +1,7 @@
 //  Rules about the memory that the stored data of a member takes (space.md, "The memory is full").
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 extension Diagnosis {

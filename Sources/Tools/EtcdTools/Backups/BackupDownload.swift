@@ -1,10 +1,11 @@
 //  Copies a backup to a local file, and verifies it.
 
+import CommandLineParser
 import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
 import EtcdConfig
+import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
 
@@ -62,7 +63,13 @@ struct BackupDownload {
 }
 
 extension BackupDownload {
-    /// Reads `ProgramCommand.keyOptions`. The files of `--identity-file` may be pipes.
+    /// The flags of the commands that read encrypted backups.
+    static let flags: [ToolFlag] = [
+        .list("identity-file", "Files of age-keygen with the secret keys for encrypted backups."),
+        .boolean("allow-unencrypted", "Use unencrypted files where encrypted ones are expected."),
+    ]
+
+    /// Reads `flags`. The files of `--identity-file` may be pipes.
     init(_ access: StoreAccess, activity: String = "reading") throws(ToolError) {
         let invocation = access.invocation
         self.init(activity: activity, allowsUnencrypted: invocation.isOn("allow-unencrypted"))

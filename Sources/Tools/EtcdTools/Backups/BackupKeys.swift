@@ -1,14 +1,14 @@
 //  Reads the keys of a backup for the client's command `undo --from-backup`.
 
+import CommandLineParser
 import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
-package import EtcdCommandLine
-import EtcdConfig
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
+package import EtcdToolSupport
 import Raft
 import RuntimeCore
 import RuntimePosix
@@ -17,7 +17,7 @@ import RuntimePosix
 /// depend on the storage modules.
 package enum BackupKeys {
     package static let reader = BackupReader(
-        flags: [BackupSource.lineFlag] + ProgramCommand.keyOptions + StoreAccess.flags,
+        flags: [BackupSource.lineFlag] + BackupDownload.flags + StoreAccess.flags,
         read: { try await read($0, $1) })
 
     private static func read(

@@ -1,10 +1,11 @@
 //  Selects one of the backups at a URL, by backup line and time.
 
+import CommandLineParser
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
+import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
 

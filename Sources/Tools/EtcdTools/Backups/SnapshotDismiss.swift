@@ -1,13 +1,23 @@
 //  `snapshot dismiss`: ends the reports that a cluster lacks the data of earlier backups.
 
+import CommandLineParser
 import EtcdBackup
-import EtcdCommandLine
-import EtcdConfig
+import EtcdToolSupport
 
 enum SnapshotDismiss {
+    static let entry = ToolCommand(
+        use: "dismiss [URL] [options]",
+        short: "End the report that a cluster lacks the data of earlier backups. No "
+            + "backup is deleted.",
+        example: """
+              # Confirm that the new cluster that uses this bucket was meant to start empty
+              etcd-swift snapshot dismiss s3://backups/etcd
+            """,
+        flags: StoreAccess.memberFlags)
+
     static let command = ToolCommand(
         use: "dismiss [url]", short: "Confirms that a cluster lacks the data of earlier backups",
-        flags: ProgramCommand.memberStoreOptions, argumentsMax: 1,
+        flags: StoreAccess.memberFlags, argumentsMax: 1,
         body: { try await dismiss($0) })
 
     private static func dismiss(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {

@@ -1,10 +1,10 @@
 //  Lists the backups at a URL: `snapshot list`.
 
+import CommandLineParser
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
-import EtcdConfig
 import EtcdDataDirectory
+import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
 
@@ -32,10 +32,24 @@ struct SnapshotList {
         }
     }
 
+    static let entry = ToolCommand(
+        use: "list [URL] [options]",
+        short: "List the backups in a directory or an S3-compatible store.",
+        example: """
+              # List the scheduled backups in an S3 bucket
+              etcd-swift snapshot list s3://backups/etcd --write-out table
+
+              # Check all backups in a directory for corruption
+              etcd-swift snapshot list file:///var/backups/etcd --check
+            """,
+        flags: [
+            .boolean("check", "Verify every backup, and replay the archive.")
+        ] + BackupDownload.flags + StoreAccess.memberFlags)
+
     static let command = ToolCommand(
         use: "list [url]", short: "Lists the backups in a directory or an S3-compatible store",
         flags: [.boolean("check", "Verify every backup, and replay the archive")]
-            + ProgramCommand.keyOptions + ProgramCommand.memberStoreOptions,
+            + BackupDownload.flags + StoreAccess.memberFlags,
         argumentsMax: 1, body: { try await list($0) })
 
     private(set) var backupRows: [[String]] = []

@@ -1,12 +1,31 @@
 //  `snapshot remove`: deletes the backups of one backup line.
 
+import CommandLineParser
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
-import EtcdConfig
+import EtcdToolSupport
 import RuntimeCore
 
 enum SnapshotRemove {
+    static let entry = ToolCommand(
+        use: "remove [URL] --line ID [options]",
+        short: "Delete the backups of a backup line that is no longer in use. A backup "
+            + "line is the backups of one cluster, until it is restored or "
+            + "copied.",
+        example: examples,
+        flags: [
+            .text(
+                "line", "ID of the backup line, as snapshot list shows it.",
+                placeholder: "ID"),
+            .text("keep", "Number of the newest backups to keep.", placeholder: "N"),
+            .boolean("yes", "Delete without asking."),
+        ] + StoreAccess.memberFlags)
+
+    private static let examples = """
+          # Delete all but the newest backup of a line. snapshot list shows the IDs of the lines.
+          etcd-swift snapshot remove s3://backups/etcd --line 5c1f0e7a --keep 1
+        """
+
     static let command = ToolCommand(
         use: "remove [url] --line {id}",
         short: "Deletes the backups of a backup line that is no longer in use",
@@ -14,7 +33,7 @@ enum SnapshotRemove {
             .text("line", "ID of the backup line, as snapshot list shows it", isRequired: true),
             .unsigned("keep", "Number of the newest backups of the line to keep"),
             .boolean("yes", "Delete without asking"),
-        ] + ProgramCommand.memberStoreOptions,
+        ] + StoreAccess.memberFlags,
         argumentsMax: 1, body: { try await remove($0) })
 
     private static func remove(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {

@@ -1,16 +1,20 @@
 //  Opens backup stores with the flags of a command, and with the member's own configuration.
 
+import CommandLineParser
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
+import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
 
 /// What a command knows about backup stores. Its flags override the member's configuration.
 struct StoreAccess {
-    static let flags = ProgramCommand.storeOptions
+    /// The flags of all commands that use a backup store.
+    static let flags = [InstalledMember.configFlag] + S3Settings.flags
+    /// The flags of the commands that work on the store of this machine's member.
+    static let memberFlags = [InstalledMember.directoryFlag] + flags
 
     let invocation: ToolInvocation
     let local: InstalledMember

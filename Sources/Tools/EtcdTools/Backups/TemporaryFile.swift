@@ -1,6 +1,6 @@
 //  A file for the local copy of a backup.
 
-import EtcdCommandLine
+import EtcdToolSupport
 import Glibc
 import RuntimeCore
 import RuntimePosix

@@ -1,10 +1,10 @@
 //  What the report of a restore says about the data in a backup.
 
 import EtcdBackend
-import EtcdCommandLine
 import EtcdMVCC
 import EtcdProto
 import EtcdStateMachine
+import EtcdToolSupport
 import RuntimeCore
 
 /// The numbers that clients would see. Those of `snapshot status` differ, as in etcd: they count

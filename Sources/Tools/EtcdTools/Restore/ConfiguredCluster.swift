@@ -1,10 +1,10 @@
 //  The members of a restored cluster, from the member's configuration and the backup.
 
 import EtcdBackend
-import EtcdCommandLine
 import EtcdConfig
 import EtcdMembership
 import EtcdStateMachine
+import EtcdToolSupport
 import Raft
 
 /// What the flags of `snapshot restore` and the member's configuration say about the new cluster.

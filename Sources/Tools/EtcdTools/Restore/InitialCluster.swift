@@ -1,8 +1,9 @@
 //  The members of a restored cluster, as the flags of `snapshot restore` list them.
 
-import EtcdCommandLine
+import CommandLineParser
 import EtcdConfig
 import EtcdMembership
+import EtcdToolSupport
 import RuntimePosix
 
 /// The members of a new cluster, including the local member. The errors are those that etcd reports

@@ -3,10 +3,10 @@
 import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdStateMachine
+import EtcdToolSupport
 import Raft
 import RuntimeCore
 import RuntimePosix

@@ -1,14 +1,15 @@
 //  The command line and the report of `snapshot restore`.
 
+import CommandLineParser
 import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdStateMachine
+import EtcdToolSupport
 import Raft
 import RuntimeCore
 import RuntimePosix
@@ -16,6 +17,61 @@ import RuntimePosix
 /// One call of `snapshot restore`. It restores either the member that its flags describe, as etcd's
 /// tool does, or the member of this machine, with that member's configuration.
 struct RestoreCommand {
+    static let entry = ToolCommand(
+        use: "restore [FILE|URL] [options]",
+        short: "Create a data directory from a backup. The restored cluster lacks all "
+            + "writes made after the backup. With a URL or --move-aside, the "
+            + "configuration of this machine's member provides the defaults.",
+        example: examples,
+        flags: memberFlags + pointFlags + [
+            .text("data-dir", "The data directory to create.", placeholder: "DIR"),
+            InstalledMember.walFlag,
+            .text(
+                "line", "ID of the backup line, if the URL has several.",
+                placeholder: "ID"),
+            .text("name", "Name of the member."),
+            .text("initial-cluster", "All members as NAME=URL.", placeholder: "LIST"),
+            .text("initial-cluster-token", "Unique name for the restored cluster."),
+            .text(
+                "initial-advertise-peer-urls",
+                "URLs at which the other members connect to this member.",
+                placeholder: "URLS"),
+            .text(
+                "bump-revision",
+                "How much to raise the latest revision, so that watchers notice the restore. The "
+                    + "default is 0. For a URL, an older backup or a corrupted WAL, it is a "
+                    + "billion above all known revisions.", placeholder: "N"),
+            .boolean(
+                "mark-compacted",
+                "Compact the history up to the raised revision; needs --bump-revision."),
+            .boolean(
+                "skip-checksums", "Restore a corrupted database. Keys may be wrong or missing."),
+            .boolean(
+                "skip-hash-check", "Accept a database file that was copied from a data directory."),
+        ] + StoreAccess.flags)
+
+    private static let examples = """
+          # Check that the newest scheduled backup of this machine's member can be restored
+          etcd-swift snapshot restore --dry-run --identity-file backup.key
+
+          # Restore it in place of the stopped member's data, and print the command for the others
+          etcd-swift snapshot restore --move-aside --identity-file backup.key
+
+          # Restore a cluster with a single member. Writes after the backup are lost.
+          etcd-swift snapshot restore backup.db --data-dir /var/lib/etcd-swift
+
+          # Restore the member a of three. Restore the same file for b and c, too.
+          etcd-swift snapshot restore backup.db --data-dir /var/lib/etcd-swift \\
+            --name a --initial-advertise-peer-urls http://10.0.0.1:2380 \\
+            --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380
+
+          # Write the archived state at revision 4711 to a snapshot file
+          etcd-swift snapshot restore s3://backups/etcd --revision 4711 --output before.db
+
+          # Restore the state at 07:00 UTC, from the archive
+          etcd-swift snapshot restore s3://backups/etcd --at 2026-12-22T07:00Z --move-aside
+        """
+
     static let command = ToolCommand(
         use: "restore <filename> --data-dir {output dir} [options]",
         short: "Restores an etcd member snapshot to an etcd directory",
@@ -52,10 +108,33 @@ struct RestoreCommand {
         body: { try await RestoreCommand($0).run() })
 
     /// The flags that etcdutl does not have.
-    static let ownFlags =
-        ProgramCommand.restorePointOptions + [BackupSource.lineFlag]
-        + ProgramCommand.memberRestoreOptions
-        + StoreAccess.flags
+    static let ownFlags = pointFlags + [BackupSource.lineFlag] + memberFlags + StoreAccess.flags
+
+    /// The flags for decryption, and for what happens to the member.
+    private static let memberFlags: [ToolFlag] =
+        BackupDownload.flags + [
+            .boolean(
+                "move-aside", "Keep existing data in a subdirectory, and restore in its place."),
+            .boolean("discard-newer", "Restore even if the other members still serve clients."),
+            .boolean(
+                "dry-run", "Download and verify the backup, print a report, and change nothing."),
+        ]
+
+    /// The flags for point-in-time recovery.
+    private static let pointFlags: [ToolFlag] = [
+        .text(
+            "at",
+            "With a URL, restore the state at this time, such as 2026-12-22T07:00Z or \"10m "
+                + "ago\". Without an archive, it must be the time of a backup.",
+            initial: "latest", placeholder: "TIME"),
+        .unsigned(
+            "revision", "With a URL, restore the state right after this revision was written."),
+        .unsigned(
+            "index", "With a URL, restore the state right after the Raft entry with this index."),
+        .text(
+            "output", "Write an unencrypted snapshot file instead of a data directory.",
+            placeholder: "FILE"),
+    ]
 
     private let invocation: ToolInvocation
     private let access: StoreAccess
@@ -333,7 +412,7 @@ struct RestoreCommand {
         let repeated = ["skip-hash-check", "skip-checksums"]
         let flags =
             Self.command.flags.filter { repeated.contains($0.name) }
-            + ProgramCommand.memberRestoreOptions + StoreAccess.flags
+            + Self.memberFlags + StoreAccess.flags
         for flag in flags where invocation.isGiven(flag.name) {
             if flag.kind != .boolean {
                 words += ["--\(flag.name)", invocation.text(flag.name)]

@@ -2,10 +2,9 @@
 
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
-import EtcdConfig
 import EtcdDataDirectory
 import EtcdStateMachine
+import EtcdToolSupport
 import Raft
 import RuntimeCore
 

@@ -1,7 +1,7 @@
 //  The directories into which a restore writes, and the data that is already there.
 
-import EtcdCommandLine
 import EtcdDataDirectory
+import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
 

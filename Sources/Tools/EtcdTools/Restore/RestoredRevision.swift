@@ -1,6 +1,6 @@
 //  How much a restore raises the revision, so that no client sees a revision twice.
 
-import EtcdCommandLine
+import EtcdToolSupport
 
 /// The facts from which a restore decides how much to raise the revision. Clients may have seen
 /// higher revisions than the backup has, and must not see those numbers again with other content.

@@ -1,12 +1,12 @@
 //  Asks the other members whether they still serve, before a restore replaces their cluster.
 
-import EtcdCommandLine
 import EtcdConfig
 import EtcdHTTPClient
 import EtcdMembership
 import EtcdProcessSupport
 import EtcdProto
 import EtcdTLS
+import EtcdToolSupport
 import NIOCore
 import NIOHTTP1
 import NIOPosix

@@ -4,13 +4,13 @@ import Crypto
 import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
-import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
+import EtcdToolSupport
 import Raft
 import RuntimeCore
 import RuntimePosix

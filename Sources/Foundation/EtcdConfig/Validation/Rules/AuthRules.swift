@@ -1,5 +1,7 @@
 //  Rules for authentication: `auth-token`, `auth-token-ttl`, `bcrypt-cost` (Protocol/config.md 7).
 
+import CommandLineParser
+
 struct AuthRules {
     private static let methods = [
         "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "HS256",

@@ -1,5 +1,7 @@
 //  Rules for scheduled backups (`--backup-url`).
 
+import CommandLineParser
+
 struct BackupRules {
     let settings: Settings
     let findings: ConfigDiagnostics

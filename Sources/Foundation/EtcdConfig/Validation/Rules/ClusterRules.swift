@@ -1,5 +1,7 @@
 //  Rules for creating or joining a cluster: the choice of a method, and `--initial-cluster`.
 
+import CommandLineParser
+
 struct ClusterRules {
     typealias ClusterEntry = ServerConfig.ClusterEntry
 

@@ -1,5 +1,7 @@
 //  Rules for automatic compaction.
 
+import CommandLineParser
+
 struct CompactionRules {
     let settings: Settings
     let findings: ConfigDiagnostics

@@ -1,5 +1,7 @@
 //  Rules for the log's level, format, outputs and rotation.
 
+import CommandLineParser
+
 struct LogRules {
     struct Result {
         let level: ServerConfig.LogLevel

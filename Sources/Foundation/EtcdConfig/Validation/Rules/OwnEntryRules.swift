@@ -1,6 +1,8 @@
 //  Rules for this member's entries in `--initial-cluster`: they must have its name and the peer
 //  URLs that it advertises.
 
+import CommandLineParser
+
 struct OwnEntryRules {
     typealias ClusterEntry = ServerConfig.ClusterEntry
 

@@ -1,5 +1,7 @@
 //  Rules for TLS: complete pairs of files, and certificates for the listeners that need them.
 
+import CommandLineParser
+
 struct TLSRules {
     let settings: Settings
     let findings: ConfigDiagnostics

@@ -1,5 +1,7 @@
 //  Rules for distributed tracing.
 
+import CommandLineParser
+
 struct TracingRules {
     private static let samplesMax: Int64 = 1_000_000
 

@@ -1,7 +1,7 @@
 //  `auth`: enables and disables users and permissions.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
+import EtcdToolSupport
 
 enum V2AuthCommands {
     static let command = ToolCommand(

@@ -1,7 +1,7 @@
 //  `cluster-health`: checks every member.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
+import EtcdToolSupport
 import Glibc
 import JSON
 

@@ -1,8 +1,8 @@
 //  `member`: lists, adds, updates and removes members.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
 import EtcdMembership
+import EtcdToolSupport
 
 enum V2MemberCommands {
     static let command = ToolCommand(

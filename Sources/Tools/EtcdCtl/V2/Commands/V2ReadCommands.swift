@@ -1,7 +1,7 @@
 //  `get` and `ls`.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
+import EtcdToolSupport
 import RuntimeCore
 
 enum V2ReadCommands {

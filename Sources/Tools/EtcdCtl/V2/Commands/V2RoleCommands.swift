@@ -1,8 +1,8 @@
 //  `role`: roles and the paths that they permit.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
 import EtcdNet
+import EtcdToolSupport
 import JSON
 import RuntimeCore
 

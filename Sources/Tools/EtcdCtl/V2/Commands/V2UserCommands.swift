@@ -1,7 +1,7 @@
 //  `user`: users, their passwords and roles.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
+import EtcdToolSupport
 import JSON
 
 enum V2UserCommands {

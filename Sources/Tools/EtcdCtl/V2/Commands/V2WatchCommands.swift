@@ -1,7 +1,7 @@
 //  `watch` and `exec-watch`.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
+import EtcdToolSupport
 import Glibc
 import RuntimeCore
 

@@ -1,7 +1,7 @@
 //  Commands that change keys and directories: `mk`, `set`, `update`, `rm` and similar ones.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
+import EtcdToolSupport
 
 enum V2WriteCommands {
     private static let ttl = ToolFlag.signed("ttl", "key time-to-live in seconds")

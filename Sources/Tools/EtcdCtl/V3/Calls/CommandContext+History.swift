@@ -2,9 +2,9 @@
 //  events.
 
 import EtcdClient
-import EtcdCommandLine
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import NIOCore
 import RuntimeCore
 

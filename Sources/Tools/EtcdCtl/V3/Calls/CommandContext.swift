@@ -1,12 +1,12 @@
 //  What a command needs after it has checked its arguments: settings, output and a connection.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdHTTPClient
 import EtcdNet
 import EtcdProto
 import EtcdTLS
+import EtcdToolSupport
 import NIOCore
 import NIOPosix
 import RuntimeCore

@@ -1,9 +1,9 @@
 //  Writes random keys through many connections, and reports how long the writes took.
 
 import EtcdClient
-import EtcdCommandLine
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import NIOCore
 import RuntimeCore
 import Synchronization

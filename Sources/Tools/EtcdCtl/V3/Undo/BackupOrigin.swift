@@ -2,10 +2,10 @@
 //  to.
 
 import EtcdClient
-import EtcdCommandLine
 import EtcdMembership
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 extension V3UndoKeys {

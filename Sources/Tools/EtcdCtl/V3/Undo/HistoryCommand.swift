@@ -1,10 +1,10 @@
 //  `history`: lists the versions of a key, or the changes of many. etcdctl does not have it.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import NIOCore
 import RuntimeCore
 
@@ -12,6 +12,13 @@ enum HistoryCommand {
     static let command = ToolCommand(
         use: "history [options] <key>",
         short: "List the past values of a key, or the changes under a prefix, oldest first.",
+        example: """
+              # List the past values of one key
+              etcd-swift ctl history /shop/color
+
+              # List the changes of the last hour under a prefix
+              etcd-swift ctl history --prefix /shop/ --since "1h ago"
+            """,
         group: V3Program.keys,
         flags: KeyArguments.flags + [
             .text("since", "List only changes since \(PastPoint.forms)")

@@ -1,8 +1,8 @@
 //  Keys in a file: for `export` and `import`, and for an undo that may have to be resumed.
 
-import EtcdCommandLine
 import EtcdMembership
 import EtcdProto
+import EtcdToolSupport
 import Glibc
 import JSON
 import Protobuf

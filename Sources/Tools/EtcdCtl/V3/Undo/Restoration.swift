@@ -1,11 +1,11 @@
 //  The steps that `undo` and `import` share: show a preview, ask for confirmation, write the keys,
 //  and verify them.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdMembership
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
 

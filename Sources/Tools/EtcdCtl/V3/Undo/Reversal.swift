@@ -1,7 +1,7 @@
 //  `undo --revision`: reverts some revisions, as `git revert` reverts commits.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 /// The target state of an undo that reverts some revisions and keeps all other changes.

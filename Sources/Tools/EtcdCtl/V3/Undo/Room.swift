@@ -2,9 +2,9 @@
 //  all writes of the cluster.
 
 import EtcdClient
-import EtcdCommandLine
 import EtcdHTTPClient
 import EtcdProto
+import EtcdToolSupport
 import NIOCore
 import RuntimeCore
 

@@ -1,16 +1,21 @@
 //  `export` and `import`: keys as a file that people can read and edit. etcdctl has neither.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum ExportCommand {
     static let command = ToolCommand(
         use: "export [options] <key>",
-        short: "Export keys and their values as JSON to standard output.", group: V3Program.keys,
+        short: "Export keys and their values as JSON to standard output.",
+        example: """
+              # Save all keys with a prefix to a file
+              etcd-swift ctl export --prefix /shop/ > shop.json
+            """,
+        group: V3Program.keys,
         flags: KeyArguments.flags + [
             .signed("rev", "Export the keys as they were at this revision"),
             .boolean("v2", "Export a key or a directory of the v2 API"),
@@ -44,6 +49,13 @@ enum ImportCommand {
     static let command = ToolCommand(
         use: "import [options] <file>",
         short: "Import keys from a JSON file made by `export`.",
+        example: """
+              # Show which keys would be created or overwritten
+              etcd-swift ctl import shop.json --dry-run
+
+              # Import them without a confirmation. An import never deletes keys.
+              etcd-swift ctl import shop.json --yes
+            """,
         group: V3Program.keys,
         flags: Restoration.flags + [.boolean("v2", "Write the keys through the v2 API")],
         argumentCount: 1, argumentsMax: 1,

@@ -1,9 +1,9 @@
 //  `undo`: writes an earlier state of keys as new revisions. etcdctl does not have it.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
 import EtcdMembership
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
 
@@ -24,11 +24,22 @@ enum UndoCommand {
             "Resume an interrupted undo from the file that it saved, and keep newer changes"),
     ]
 
+    private static let examples = """
+          # Undo revision 42, and keep all other changes. history shows the revisions.
+          etcd-swift ctl undo --prefix /shop/ --revision 42
+
+          # Preview going back ten minutes. This would also delete the keys created since then.
+          etcd-swift ctl undo --prefix /shop/ --to "10m ago" --dry-run
+
+          # Give one key the value that it has in a backup
+          etcd-swift ctl undo /shop/color --from-backup backup.db
+        """
+
     static func command(_ backups: BackupReader) -> ToolCommand {
         ToolCommand(
             use: "undo [options] <key> --revision <N[..M]> | --to <revision|time>",
             short: "Undo changes to a key or a prefix, by writing the old values again.",
-            group: V3Program.keys,
+            example: examples, group: V3Program.keys,
             flags: KeyArguments.flags + flags + Restoration.flags + backups.flags, argumentsMax: 1,
             body: { invocation in
                 let output = try Output(invocation)

@@ -1,10 +1,9 @@
 //  Reads and writes the keys for `undo` and `import`.
 
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 /// The result of writing one key.

@@ -1,7 +1,7 @@
 //  The difference between the present keys and an earlier state.
 
-import EtcdCommandLine
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 /// A set of keys with their values at one revision.

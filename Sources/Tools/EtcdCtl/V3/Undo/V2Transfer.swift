@@ -1,9 +1,9 @@
 //  `export --v2` and `import --v2`: between the tree of the v2 API and the flat keys of a file.
 
-import EtcdCommandLine
-import EtcdConfig
+import CommandLineParser
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 enum V2Transfer {

@@ -1,10 +1,10 @@
 //  Reads and writes the keys of a v2 directory for `undo`, `export` and `import`.
 
+import CommandLineParser
 import EtcdClient
-import EtcdCommandLine
-import EtcdConfig
 import EtcdHTTPClient
 import EtcdProto
+import EtcdToolSupport
 import JSON
 import NIOCore
 import NIOHTTP1

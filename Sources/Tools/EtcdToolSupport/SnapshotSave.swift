@@ -1,0 +1,164 @@
+//  Saves a backup of a running member: `snapshot save` of etcdctl and of our offline tools.
+
+package import CommandLineParser
+import Crypto
+package import EtcdClient
+import EtcdNet
+import EtcdProto
+import EtcdTLS
+import Glibc
+package import NIOCore
+import NIOPosix
+import RuntimeCore
+import RuntimePosix
+
+/// The download of a running member's database into a backup file.
+package struct SnapshotSave {
+    private static let digestBytes = 32
+    /// After each step of this size, the kernel is told to start writing the file. A single fsync
+    /// at the end would delay the WAL of a member on the same disk, by half a second for 400 MB.
+    private static let stepBytes = 1 << 20
+
+    /// The path of the backup. The download goes to this path plus `.part`, and is then renamed.
+    private let path: String
+    private let settings: ClientSettings
+    private let deadline: NIODeadline?
+    private let files = PosixFileSystem()
+    private var partPath: String { path + ".part" }
+
+    /// - Parameter deadline: for the whole transfer; `nil` for none.
+    package init(path: String, settings: ClientSettings, deadline: NIODeadline? = nil) {
+        self.deadline = deadline
+        self.path = path
+        self.settings = settings
+    }
+
+    /// Downloads the database, verifies its digest and makes the file durable. After a failure, no
+    /// new file exists.
+    ///
+    /// - Returns: the etcd release whose storage schema the database has; empty for servers before
+    ///   3.6.
+    package func run() async throws(ToolError) -> String {
+        let client: Client
+        do throws(TLSError) {
+            client = try Client(settings, loop: MultiThreadedEventLoopGroup.singleton.next())
+        } catch {
+            throw ToolError("\(error)")
+        }
+        let version: String
+        do {
+            let output = try files.open(partPath, .replace, permissions: 0o600)
+            do {
+                defer { output.close() }
+                let progress = ProgressLine("saving the snapshot")
+                defer { progress.finish() }
+                version = try await receive(from: client, into: output, progress)
+                try output.sync()
+            } catch {
+                try? files.remove(partPath)
+                throw error
+            }
+            try files.rename(partPath, to: path)
+            let parts = path.split(separator: "/", omittingEmptySubsequences: false).dropLast()
+            try files.syncDirectory(parts.isEmpty ? "." : parts.joined(separator: "/"))
+        } catch {
+            client.close()
+            if let error = error as? FileError { throw ToolError(error) }
+            throw error as? ToolError ?? ToolError("\(error)")
+        }
+        client.close()
+        return version
+    }
+
+    /// Writes the received database with its digest, and returns its version.
+    private func receive(
+        from client: Client, into output: any File, _ progress: ProgressLine
+    ) async throws -> String {
+        var digest = SHA256()
+        // The last 32 bytes are the digest itself, so the newest bytes are not hashed yet.
+        var heldBack: [UInt8] = []
+        var position = 0
+        var step = 0
+        var version = ""
+        for try await response in client.snapshot(until: deadline) {
+            version = response.version
+            let bytes = Array(response.blob.array)
+            try output.write(bytes, at: position)
+            position += bytes.count
+            if position - step >= Self.stepBytes {
+                output.startWriting(from: step, count: position - step)
+                step = position
+            }
+            progress.advance(to: position, of: position + Int(clamping: response.remainingBytes))
+            heldBack += bytes
+            let count = max(0, heldBack.count - Self.digestBytes)
+            digest.update(data: heldBack.prefix(count))
+            heldBack.removeFirst(count)
+        }
+        guard position % 512 == Self.digestBytes else {
+            throw ToolError("sha256 checksum not found [bytes: \(position)]")
+        }
+        guard heldBack == Array(digest.finalize()) else {
+            throw ToolError(
+                "the snapshot of \(settings.endpoints[0]) was corrupted in transit: its sha256 "
+                    + "does not match; save it again")
+        }
+        return version
+    }
+}
+
+extension SnapshotSave {
+    package static let entry = ToolCommand(
+        use: "save FILE [options]",
+        short: "Save a backup of a running member's database to a file.",
+        example: """
+              # Save a backup from the member at 10.0.0.1
+              etcd-swift snapshot save backup.db --endpoints http://10.0.0.1:2379
+            """,
+        flags: ClientFlags.ofEntries)
+
+    package static let command = ToolCommand(
+        use: "save <filename>", short: "Stores an etcd node backend snapshot to a given file",
+        body: { given in
+            var invocation = given
+            ClientFlags.readVariables(ClientFlags.all, into: &invocation)
+            return try await save(invocation, settings: try ClientFlags.settings(invocation))
+        })
+
+    /// Runs `snapshot save` with the file name in `invocation`, and returns the exit code.
+    package static func save(
+        _ invocation: ToolInvocation, settings: ClientSettings
+    ) async throws(ToolError) -> Int32 {
+        guard invocation.arguments.count == 1 else {
+            throw ToolError(
+                "snapshot save expects one argument <filename>", exitCode: ToolExit.badArguments)
+        }
+        if settings.endpoints.count > 1 {
+            throw ToolError(
+                "snapshot must be requested to one selected node, not multiple ["
+                    + settings.endpoints.joined(separator: " ") + "]",
+                exitCode: ToolExit.interrupted)
+        }
+        let path = invocation.arguments[0]
+        // Scripts search for the messages of etcd's JSON log.
+        ToolOutput.log("info", "fetching snapshot", ["endpoint": settings.endpoints[0]])
+        // Waits up to `--command-timeout` for a member that is restarting. As in etcd, that timeout
+        // limits the transfer itself only if the flag was given.
+        var settings = settings
+        let timeout = TimeAmount.nanoseconds(invocation.nanoseconds("command-timeout"))
+        settings.outageTimeout = timeout
+        let deadline = invocation.isGiven("command-timeout") ? NIODeadline.now() + timeout : nil
+        let version: String
+        do throws(ToolError) {
+            version = try await SnapshotSave(path: path, settings: settings, deadline: deadline)
+                .run()
+        } catch {
+            throw ToolError(error.message, exitCode: ToolExit.interrupted)
+        }
+        ToolOutput.log("info", "fetched snapshot", ["endpoint": settings.endpoints[0]])
+        ToolOutput.log("info", "saved", ["path": path])
+        ToolOutput.write("Snapshot saved at \(path)\n")
+        if !version.isEmpty { ToolOutput.write("Server version \(version)\n") }
+        return 0
+    }
+}
