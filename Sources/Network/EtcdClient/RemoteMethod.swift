@@ -45,6 +45,7 @@ package struct RemoteMethod: Sendable, Hashable {
     /// The stream of keep-alives for any number of leases.
     package static let keepAlive = read(Service.lease, "LeaseKeepAlive", .duplex)
     package static let healthCheck = local(Service.health, "Check")
+    package static let healthList = local(Service.health, "List")
     package static let healthWatch = local(Service.health, "Watch", .serverStream)
 
     /// Returns a method that changes the cluster. It needs a leader and is not safe to retry.

@@ -22,6 +22,9 @@ struct HealthServiceTests {
         #expect(
             try client.call("/grpc.health.v1.Health/Check", [10, 1, 120], stream: 3)
                 == [Self.head + ", grpc-status: 5, grpc-message: unknown service end"])
+        #expect(
+            try client.call("/grpc.health.v1.Health/List", [], stream: 5)
+                == [Self.head, "message 0a0412020801", "grpc-status: 0 end"])
     }
 
     @Test("a watcher receives changes until it disconnects")

@@ -147,6 +147,9 @@ ProclaimResponse 1:header:ResponseHeader
 RaftMessage 1:type:uint64 6:index:uint64 10:reject:bool
 HealthCheckRequest 1:service:string
 HealthCheckResponse 1:status:ServingStatus
+HealthListRequest
+HealthListResponse 1:statuses:*HealthListResponse.StatusesEntry
+HealthListResponse.StatusesEntry 1:key:string 2:value:HealthCheckResponse
 """
 
 ENUMS = """
@@ -227,6 +230,7 @@ v3electionpb.Election
   Resign ResignRequest ResignResponse unary /v3/election/resign
 grpc.health.v1.Health
   Check HealthCheckRequest HealthCheckResponse unary -
+  List HealthListRequest HealthListResponse unary -
   Watch HealthCheckRequest HealthCheckResponse server -
 """
 
@@ -278,7 +282,8 @@ def _file(table, enum_table):
     for line in table.replace("\n    ", " ").split("\n"):
         if line:
             name, *fields = line.split()
-            messages[name] = file.message_type.add(name=name)
+            scope, _, own = name.rpartition(".")
+            messages[name] = (messages[scope].nested_type if scope else file.message_type).add(name=own)
             for text in fields:
                 _add_field(messages[name], text, enums)
     for path, *values in enum_lines:

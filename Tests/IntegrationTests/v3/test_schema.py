@@ -48,7 +48,14 @@ ADDED = {
     "3.7": """
         etcdserverpb.KV RangeStream server etcdserverpb.RangeRequest etcdserverpb.RangeStreamResponse
         etcdserverpb.RangeStreamResponse
-        etcdserverpb.RangeStreamResponse 1 range_response etcdserverpb.RangeResponse"""}
+        etcdserverpb.RangeStreamResponse 1 range_response etcdserverpb.RangeResponse
+        grpc.health.v1.Health List unary grpc.health.v1.HealthListRequest grpc.health.v1.HealthListResponse
+        grpc.health.v1.HealthListRequest
+        grpc.health.v1.HealthListResponse
+        grpc.health.v1.HealthListResponse 1 statuses repeated grpc.health.v1.HealthListResponse.StatusesEntry
+        grpc.health.v1.HealthListResponse.StatusesEntry
+        grpc.health.v1.HealthListResponse.StatusesEntry 1 key string
+        grpc.health.v1.HealthListResponse.StatusesEntry 2 value grpc.health.v1.HealthCheckResponse"""}
 # In the following lists, an entry stands for all lines that begin with its words.
 OURS_ONLY = [
     "etcdswift.LeaseTimes", "etcdswift.LeaseTimes.Remaining", "etcdswift.LeaseTimesRequest", "etcdswift.RenewalBatch",
@@ -64,10 +71,7 @@ ETCD_ONLY = [
     # etcd neither sends nor stores these.
     "etcdserverpb.EmptyResponse", "membershippb.Member", "membershippb.RaftAttributes", "raftpb.Message 14",
     # Only etcd's own tests propose this request.
-    "etcdserverpb.InternalRaftRequest 9900",
-    # We lack this method, which comes with gRPC 1.72 for Go.
-    "grpc.health.v1.Health List", "grpc.health.v1.HealthListRequest", "grpc.health.v1.HealthListResponse",
-    "grpc.health.v1.HealthListResponse.StatusesEntry"]
+    "etcdserverpb.InternalRaftRequest 9900"]
 DELETED_IN_3_7 = ["etcdserverpb.Request", "etcdserverpb.InternalRaftRequest 2"]
 NOT_IN_THE_API = ["etcdserverpb.InternalAuthenticateRequest", "etcdserverpb.InternalRaftRequest",
                   "etcdserverpb.Metadata", "etcdserverpb.Request", "etcdserverpb.RequestHeader"]

@@ -7,7 +7,7 @@ from v3_client import Answer, Client, done
 from v3_messages import METHODS
 
 # etcd also rejects the health service on learners. Our learners report their state.
-SERVED = {"Status", "Snapshot", "Health.Check", "Health.Watch"}
+SERVED = {"Status", "Snapshot", "Health.Check", "Health.List", "Health.Watch"}
 ERROR = ("FAILED_PRECONDITION", "etcdserver: rpc not supported for learner")
 
 

@@ -112,7 +112,7 @@ package struct PermissionGate: Sendable {
                     ?? handler.access.permissionError(of: kind, context), isLastCheck: true)
         }
         switch request {
-        case is AuthenticateRequest, is HealthCheckRequest: return Decision()
+        case is AuthenticateRequest, is HealthCheckRequest, is HealthListRequest: return Decision()
         // These services only read, after a barrier and a check of their own, or reject the request
         // as invalid.
         case is LeaderRequest, is ProclaimRequest, is ResignRequest: return Decision()

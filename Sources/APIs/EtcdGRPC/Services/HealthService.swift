@@ -47,6 +47,35 @@ struct HealthCheckResponse: ProtobufMessage {
     }
 }
 
+struct HealthListRequest: ProtobufMessage {
+    static let messageName = "grpc.health.v1.HealthListRequest"
+
+    mutating func visit<V: FieldVisitor>(_ visitor: inout V) {}
+}
+
+/// The health of all services. On the wire, a map is a list of its entries.
+struct HealthListResponse: ProtobufMessage {
+    static let messageName = "grpc.health.v1.HealthListResponse"
+
+    struct Entry: ProtobufMessage {
+        static let messageName = "grpc.health.v1.HealthListResponse.StatusesEntry"
+
+        var key = ""
+        var value: HealthCheckResponse?
+
+        mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
+            visitor.field(1, "key", &key)
+            visitor.field(2, "value", &value)
+        }
+    }
+
+    var statuses: [Entry] = []
+
+    mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
+        visitor.field(1, "statuses", &statuses)
+    }
+}
+
 /// The member's health for gRPC clients. Callable from any thread.
 package final class HealthService: Sendable {
     /// The independent causes for which the member reports NOT_SERVING.
@@ -72,11 +101,12 @@ package final class HealthService: Sendable {
 
     package var methods: [MethodDescriptor] {
         let name = "grpc.health.v1.Health"
-        var check = MethodDescriptor.unary(name, "Check", body: self.check)
-        var watch = MethodDescriptor.serverStreaming(name, "Watch", body: self.watch)
-        check.isForLearners = true
-        watch.isForLearners = true
-        return [check, watch]
+        var methods: [MethodDescriptor] = [
+            .unary(name, "Check", body: check), .unary(name, "List", body: list),
+            .serverStreaming(name, "Watch", body: watch),
+        ]
+        for index in methods.indices { methods[index].isForLearners = true }
+        return methods
     }
 
     /// Reports NOT_SERVING while the member defragments its database.
@@ -139,6 +169,10 @@ package final class HealthService: Sendable {
             return call.fail(GRPCStatus(.notFound, "unknown service"))
         }
         call.respond(HealthCheckResponse(status: status))
+    }
+
+    @Sendable private func list(_: HealthListRequest, _ call: ServerCall<HealthListResponse>) {
+        call.respond(HealthListResponse(statuses: [.init(value: .init(status: status))]))
     }
 
     /// Sends the status and its changes until the client disconnects.
