@@ -54,6 +54,8 @@ package enum HealthcheckCommand {
         case unusableFiles(String)
         case clientRejected(String)
         case serverRejected(String)
+        /// The member has ended the handshake before it has sent or asked for a certificate.
+        case noAgreement(String)
     }
 
     /// Prints one line per member.
@@ -132,6 +134,10 @@ package enum HealthcheckCommand {
                 return "was not checked: \(reason). Give the CA of the member's certificate with "
                     + "--cacert, and one of its names in --endpoints; see "
                     + "troubleshooting.md#tls-errors"
+            case .noAgreement(let reason):
+                return "was not checked: \(reason). The member accepts none of the TLS versions "
+                    + "or cipher suites that this command offers; check its --cipher-suites and "
+                    + "--tls-max-version, and that they suit the key of its certificate"
             case .unusableFiles(let reason) where attempts.count == 1 && unfit.isEmpty:
                 return "was not checked: \(reason)"
             case .unusableFiles(let reason): reasons.append(reason)
@@ -156,11 +162,8 @@ package enum HealthcheckCommand {
     private static func askLocally(
         _ endpoint: String, _ query: HealthcheckQuery, on loop: any EventLoop
     ) async -> Verdict? {
-        let timeout = TimeAmount.milliseconds(Int64(clamping: query.timeoutMilliseconds))
         guard let url = query.localURL,
-            let presented = try? await CertificateSummary.presented(
-                by: endpoint, TLSOptions(query, nil), timeout: timeout, on: loop
-            ).get().first
+            let presented = await certificate(of: endpoint, query, on: loop)
         else { return nil }
         let now = CivilDate(SystemClock().now().wall).unixSeconds
         guard presented.notBefore <= now, now <= presented.notAfter else {
@@ -168,6 +171,16 @@ package enum HealthcheckCommand {
         }
         let socket = "unix://" + MemberWait.socketPath(host: url.host, port: Int(url.port))
         return await ask(socket, query, TLSOptions(), on: loop)
+    }
+
+    /// Returns the certificate that the member presents, without verifying it.
+    private static func certificate(
+        of endpoint: String, _ query: HealthcheckQuery, on loop: any EventLoop
+    ) async -> CertificateSummary? {
+        let timeout = TimeAmount.milliseconds(Int64(clamping: query.timeoutMilliseconds))
+        return try? await CertificateSummary.presented(
+            by: endpoint, TLSOptions(query, nil), timeout: timeout, on: loop
+        ).get().first
     }
 
     private static func ask(
@@ -193,7 +206,11 @@ package enum HealthcheckCommand {
             let text = "\(error)"
             switch TLSFailure.Cause(of: text) {
             case .unknownAuthority, .serverCertificate: return .serverRejected(text)
-            case .clientCertificate, .alert: return .clientRejected(text)
+            case .clientCertificate: return .clientRejected(text)
+            case .alert:
+                // In TLS 1.2, "handshake failure" is also the alert for a missing certificate.
+                let presented = await certificate(of: endpoint, query, on: loop)
+                return presented == nil ? .noAgreement(text) : .clientRejected(text)
             case .other, nil:
                 let isClosed = (error as? HTTPClientError)?.kind == .closed
                 return isClosed ? .closed(text) : .unhealthy(text)

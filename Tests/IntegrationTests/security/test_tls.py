@@ -707,3 +707,15 @@ def test_healthcheck_with_a_certificate_only_for_servers(world, closing):
     check("is unhealthy: its certificate has expired")
     member.kill()
     check("is unhealthy: .*connection refused", *peer)
+
+
+@pytest.mark.skipif(harness.TESTING_REFERENCE, reason="healthcheck is our command")
+@pytest.mark.parametrize(("key", "advice"), [("ECDSA", "--cert and --key"), ("RSA", "--cipher-suites")])
+def test_healthcheck_after_a_handshake_failure(world, closing, key, advice):
+    """In TLS 1.2, a member sends the same alert if it shares no cipher suite, and if it gets no client certificate."""
+    server = world.ca.leaf(f"suites-{key}", san="IP:127.0.0.1", usage="serverAuth")
+    suites = ["--tls-max-version=TLS1.2", f"--cipher-suites=TLS_ECDHE_{key}_WITH_AES_128_GCM_SHA256"]
+    member = closing(SecureMember("infra0", client_flags=tls_flags(world.ca, server), flags=suites))
+    member.start().wait_ready()
+    done = harness.run([harness.OURS, "healthcheck", "--endpoints", member.secure, "--cacert", world.ca.cert])
+    assert done.returncode == 1 and "handshake failure" in done.stderr and advice in done.stderr, done
