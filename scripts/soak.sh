@@ -57,7 +57,7 @@ threads() {
     local runs=0 end=
     while [ -z "$end" ] || ((SECONDS < end)); do
         ran="$((++runs)) runs of the concurrent tests"
-        scripts/threads.sh || return
+        scripts/test.sh threads || return
         # The first run includes the build.
         end=${end:-$((SECONDS + share))}
     done

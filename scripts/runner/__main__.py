@@ -28,6 +28,7 @@ import integration
 import machine
 import simulation
 import swift_tests
+import threads
 from report import Report
 
 USAGE = __doc__.format(folders=", ".join(machine.FOLDERS))
@@ -53,7 +54,7 @@ class Run:
         tests_packages = "packages" in self.folders
         self.kubernetes = machine.missing_kubernetes(self.has_long_tests) if tests_packages else []
         self.makes_debian = tests_packages and machine.IS_DEBIAN and machine.IS_ROOT
-        self.needs_pytest = bool(self.folders) or "smoke" in self.chosen
+        self.needs_pytest = bool(self.folders) or bool(self.chosen & {"smoke", "threads"})
         self.has_pytest = False
 
     def run(self):
@@ -89,9 +90,9 @@ class Run:
             self.test_debug_program()
         if self.has_pytest and has_program:
             self.test_program()
-        if "threads" in self.chosen:
+        if self.has_pytest and "threads" in self.chosen:
             with self.report.stage("threads") as stage:
-                commands.step(stage, "scripts/threads.sh")
+                threads.run(stage)
 
     def prepare_machine(self, stage):
         """Checks the machine, says what the run will install, and installs the system's packages if we may.
@@ -109,8 +110,7 @@ class Run:
         plan = [text for is_needed, text in [
             (packages, f"system packages, which takes root: {' '.join(packages)}"),
             (lints, "Deno, mdformat, Ruff and ShellCheck of PyPI in .build/venv-lint, unless they are there"),
-            (self.folders or self.chosen & {"smoke", "threads"},
-             "pytest, clients and etcd of PyPI in .build/venv, unless they are there"),
+            (self.needs_pytest, "pytest, clients and etcd of PyPI in .build/venv, unless they are there"),
             (self.kubernetes, f"{' '.join(self.kubernetes)} of conda-forge in .build/kubernetes"),
             (self.makes_debian, f"a small Debian system in {tempfile.gettempdir()}, unless it is there")] if is_needed]
         print("\n  - ".join(["This run will install:", *plan]) if plan else "This run installs nothing.")
@@ -130,7 +130,8 @@ class Run:
                 commands.step(stage, "scripts/venv.sh", "lint", captures=True)
             if not self.needs_pytest:
                 return
-            self.has_pytest = commands.step(stage, "scripts/venv.sh", *["smoke"] * (not self.folders), captures=True)
+            needs_few = not self.folders and "threads" not in self.chosen
+            self.has_pytest = commands.step(stage, "scripts/venv.sh", *["smoke"] * needs_few, captures=True)
             if not self.has_pytest:
                 self.report.omit("the integration tests, because their Python packages are missing")
                 return

@@ -9,14 +9,17 @@ import time
 
 import commands
 
-PROGRAM = [".build/debug/etcd-swiftPackageTests.xctest", "--testing-library", "swift-testing"]
 # A test that hangs ends its process sooner (TestSupport/OneAtATime.swift).
 TARGET_SECONDS = 1800
 PROGRAM_SECONDS = 300
 
 
+def program(folder=".build"):
+    return [f"{folder}/debug/etcd-swiftPackageTests.xctest", "--testing-library", "swift-testing"]
+
+
 def run(stage):
-    listing = commands.run([*PROGRAM, "--list-tests"], TARGET_SECONDS, captures=True)
+    listing = commands.run([*program(), "--list-tests"], TARGET_SECONDS, captures=True)
     targets = sorted({*re.findall(r"(?m)^(\w+)\.", listing.output)})
     if listing.error or not targets:
         print(listing.output)
@@ -24,8 +27,8 @@ def run(stage):
         return
     # One more than the cores, because some tests wait for the disk or for a timeout.
     with concurrent.futures.ThreadPoolExecutor(commands.CORES + 1) as pool:
-        for number, target in enumerate(pool.map(lambda name: Target(name).run(), targets), 1):
-            target.add_to(stage, f"[{number}/{len(targets)}]")
+        for number, target in enumerate(pool.map(lambda name: Selection(name, f"^{name}\\.").run(), targets), 1):
+            target.add_to(stage, f"[{number}/{len(targets)}] ")
 
 
 def run_programs(stage):
@@ -42,9 +45,12 @@ def pattern(test):
     return "^" + re.escape(test.rsplit("/", 1)[0])
 
 
-class Target:
-    def __init__(self, name):
-        self.name = name
+class Selection:
+    """The tests that match a filter, such as those of one target, in the debug build below `folder`."""
+
+    def __init__(self, name, expression, folder=".build", environment=None):
+        self.name, self.expression = name, expression
+        self.words, self.environment = [*program(folder), "--no-parallel"], environment
         # By the identifier of a test.
         self.started, self.problems, self.skips = set(), {}, {}
         # What the processes with a failure have printed, except the lines about progress.
@@ -58,14 +64,18 @@ class Target:
         self.seconds = time.monotonic() - began
         return self
 
-    def add_to(self, stage, progress):
+    def add_to(self, stage, progress=""):
         passed = len(self.started - self.problems.keys())
-        print(f"{self.output}{progress} {self.name}: {passed} of {len(self.started)} tests have passed "
+        print(f"{self.output}{progress}{self.name}: {passed} of {len(self.started)} tests have passed "
               f"in {self.seconds:.0f} s")
         stage.passed += passed
         stage.skips += self.skips.values()
         for test, problem in self.problems.items():
-            stage.fail(problem, commands.shell_line(["scripts/swift.sh", "test", "--filter", pattern(test)]))
+            stage.fail(problem, self._command(pattern(test) if test else self.expression))
+
+    def _command(self, expression):
+        words = self.words if self.environment else ["scripts/swift.sh", "test"]
+        return commands.shell_line([*words, "--filter", expression], self.environment)
 
     def _run_remaining_tests(self):
         """Runs one process. Returns whether it has ended in a test, so that others may be left."""
@@ -73,9 +83,9 @@ class Target:
         done = [word for test in earlier for word in ("--skip", pattern(test))]
         with tempfile.NamedTemporaryFile("r") as events:
             result = commands.run(
-                [*PROGRAM, "--no-parallel", "--filter", f"^{self.name}\\.", *done,
+                [*self.words, "--filter", self.expression, *done,
                  "--event-stream-output-path", events.name, "--event-stream-version", "0"],
-                TARGET_SECONDS, captures=True)
+                TARGET_SECONDS, captures=True, environment=self.environment)
             running, has_issues = self._read([json.loads(line) for line in events if line.endswith("\n")])
         if result.error or running or has_issues:
             self.output += re.sub(r"(?m)^[◇✔] .*\n", "", result.output)
@@ -84,7 +94,7 @@ class Target:
         if running:
             self.problems[running] = f"the process has ended in a test: {reason}"
         elif result.error and not has_issues:
-            self.problems[f"{self.name}."] = f"{self.name} has failed outside its tests: {reason}"
+            self.problems[None] = f"{self.name} has failed outside its tests: {reason}"
         return running is not None and running not in earlier
 
     def _read(self, records):
@@ -98,7 +108,7 @@ class Target:
             text = " ".join(message["text"] for message in event.get("messages", []))
             if kind == "issueRecorded":
                 has_issues = True
-                self.problems.setdefault(test or f"{self.name}.", text)
+                self.problems.setdefault(test, text)
             elif test not in functions:
                 continue
             elif kind == "testStarted":

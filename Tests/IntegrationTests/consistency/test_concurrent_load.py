@@ -1,6 +1,6 @@
 """Many connections read, list, write, watch, authenticate and compact at once, on three members with many threads.
 
-scripts/threads.sh runs this with a program that has the thread sanitizer. That program is very slow, so the load
+`scripts/test.sh threads` runs this with a program that has the thread sanitizer. That program is very slow, so the load
 has no faults, and lasts until every kind of client has had its rounds, and for ETCD_SWIFT_LOAD_SECONDS."""
 
 import concurrent.futures
