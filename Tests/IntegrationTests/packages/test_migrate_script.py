@@ -64,6 +64,8 @@ PREPARATIONS = {
         openssl rsa -in jwt.key -pubout -out jwt.pub; chown etcd jwt.*""",
     "volume": "mkdir /data; mount -t tmpfs tmpfs /data; install -d -m 700 -o etcd /data/etcd",
 }
+ON_VOLUME = f"""{PREPARATIONS["volume"]}
+    mkdir {UNIT}.d; echo -e '[Service]\\nEnvironment=ETCD_DATA_DIR=/data/etcd' > {UNIT}.d/data.conf"""
 
 
 def kubeasz(machine, machines):
@@ -213,6 +215,39 @@ def test_last_step(set_up, unit):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("files, volumes", [
+    (DEBIAN, ["/var/lib/etcd"]),
+    (CENTOS, ["/var/lib/etcd/default.etcd"]),
+    ({"/etc/default/etcd": "ETCD_ENABLE_V2=true\nETCD_DATA_DIR=/var/lib/etcd\nETCD_WAL_DIR=/var/lib/etcd/fast/wal\n"},
+     ["/var/lib/etcd/fast", "/var/lib/etcd"]),
+], ids=["home of etcd", "data directory", "data and WAL"])
+def test_volume_survives_the_purge(set_up, files, volumes):
+    """The volumes are bind mounts, because these machines have no disks. They are listed innermost first."""
+    alone = set_up()
+    for number, path in enumerate(reversed(volumes)):
+        alone.shell(f"""install -d -m 700 -o etcd /disk{number} {path}
+            echo '/disk{number}\t{path}/ none bind' >> /etc/fstab; mount {path}""")
+    expected = finished(state(with_keys(alone, files)))
+    alone.shell(BLOCKS["take-over"])
+    for path in volumes:
+        assert_fails(alone.attempt(BLOCKS["migration-finish"]), f"would empty the volume at {path};")
+        new = "/srv/etcd" if path == volumes[-1] else "/srv/wal"
+        move = BLOCKS["migration-move-volume"].replace("=/var/lib/etcd ", f"={path} ").replace("/srv/etcd", new)
+        assert "busy" in alone.attempt(f"cd {path}; {move}").stderr
+        alone.shell(f"rmdir {new}; {move}")
+        # A second run changes nothing.
+        assert alone.attempt(move).returncode != 0
+        assert alone.program("etcd") == ("etcd", OURS)
+    assert "you can remove etcd" in alone.shell(BLOCKS["migration-finish-volume"])
+    # An upgrade of etcd's package runs `chmod 700` through the link.
+    alone.shell(f"dpkg -i /var/cache/apt/archives/etcd-server_*.deb; {BLOCKS['migration-purge']}")
+    alone.reboot()
+    wait_for_health(alone)
+    assert state(alone, "etcd-swift") == expected
+    alone.shell("test ! -e /var/lib/etcd; find /disk0 -path '*/member/snap/db' | grep .")
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("layout", ["Debian", "more files"])
 def test_interrupted_last_step(set_up, layout):
     """The script is killed, or the machine fails, before each command that changes a service or moves a file."""
@@ -244,15 +279,18 @@ def test_interrupted_last_step(set_up, layout):
 
 @pytest.mark.long
 @pytest.mark.parametrize("before, after, message", [
-    ("mount -t tmpfs tmpfs /var/lib/etcd; chown etcd: /var/lib/etcd", ":", "can neither stay nor move"),
-    (f"""{PREPARATIONS["volume"]}; mount --bind /data /var/lib/etcd
-     mkdir {UNIT}.d; echo -e '[Service]\\nEnvironment=ETCD_DATA_DIR=/data/etcd' > {UNIT}.d/data.conf""", ":",
-     "can neither stay nor move"),
+    (f"{ON_VOLUME}; mount --bind /data /var/lib/etcd", ":", "would empty the volume"),
+    # The operator has moved the volume, but the next boot would move it back.
+    (ON_VOLUME, "echo 'tmpfs /var/lib/etcd tmpfs' >> /etc/fstab", "would empty the volume"),
+    (ON_VOLUME, "echo -e '[Mount]\\nWhere=/var/lib/etcd' > /etc/systemd/system/var-lib-etcd.mount",
+     "would empty the volume"),
+    (f"""{ON_VOLUME}; install -d -m 711 -o etcd /data/fast
+     echo Environment=ETCD_WAL_DIR=/data/fast/wal >> {UNIT}.d/data.conf""", ":", "cannot read /data/fast;"),
     (":", "mkdir /var/lib/etcd-swift/member", "/var/lib/etcd-swift is not empty"),
     (":", """echo -e '[Unit]\\nRequires=etcd.service\\n[Service]\\nExecStart=/bin/sleep 1d' \
      > /etc/systemd/system/app.service
      systemctl start app""", "would stop for good with etcd: app.service"),
-], ids=["volume of etcd's package", "second mount", "earlier member", "dependent service"])
+], ids=["second mount", "fstab", "mount unit", "parent of the WAL", "earlier member", "dependent service"])
 def test_refused_last_step_leaves_the_member_running(set_up, before, after, message):
     alone = set_up()
     alone.shell(before)
