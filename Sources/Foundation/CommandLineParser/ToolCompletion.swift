@@ -96,7 +96,7 @@ extension ToolCompletion {
             mapfile -t found < <("${words[0]}" __complete "${words[@]:1}" 2>/dev/null)
             (( ${#found[@]} )) || return
             files=${found[-1]#:}
-            unset 'found[-1]'
+            unset "found[${#found[@]}-1]"
             COMPREPLY=("${found[@]%%$'\t'*}")
             if [[ $files == 16 ]]; then
                 compopt -o filenames
