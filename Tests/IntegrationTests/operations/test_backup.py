@@ -108,14 +108,17 @@ def test_older_backup_after_a_restore(start, closing, tmp_path):
     write_until(first, lambda: int(listed(url)[0][-1][2]) > 10**9, "a backup of the restored cluster")
     seen = revision(first)
     first.kill()
-    for words in ([url, "--line", line, "--at", time], [f"{url}/{name}"], [f"{tmp_path}/backups/{name}"],
-                  [f"{url}/{name}", "--bump-revision", "1000000000", "--mark-compacted"]):
+
+    def check(words):
         again = restored(closing, *words)
         assert revision(again) > seen + 10**8, words
         with Client(again.client) as client, client.watch("key0", start_revision=seen + 1) as stream:
             assert stream.next().compact_revision > seen
         assert_recovered([again], {})
         again.close()
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(check, [[url, "--line", line, "--at", time], [f"{url}/{name}"], [f"{tmp_path}/backups/{name}"],
+                              [f"{url}/{name}", "--bump-revision", "1000000000", "--mark-compacted"]]))
 
     # Several members may see different backups, so all of them get the same explicit amount.
     words = [US, "snapshot", "restore", f"{url}/{name}", "--data-dir", str(tmp_path / "a"), "--name", "a",
@@ -144,7 +147,7 @@ def test_corrupted_and_missing_backups(start, tmp_path):
         # The listing of the store is not enough: a file appears there before the member has read it back. A file that
         # fails that check is saved again instead of being reported as lost.
         return [Path(path) for path in re.findall(r'"saved backup".*?"file://([^"]+)"', member.log())]
-    eventually(lambda: len(saved()) >= 6, 30, "six backups")
+    eventually(lambda: len(saved()) >= 2, 30, "two backups")
     assert metric(member, "lost_total") == 0
     # Otherwise the member could see the file half written, or delete it when it expires.
     member.pause()

@@ -187,8 +187,9 @@ def test_missing_segments(start, url, tmp_path):
 
 
 def test_check_without_backups(closing, tmp_path):
+    environment = access(closing(Store()))
     for place in (tmp_path.as_uri(), f"file://{tmp_path}/missing", "s3://bucket"):
-        checked = listed(place, "--check", environment=access(closing(Store())))[1]
+        checked = listed(place, "--check", environment=environment)[1]
         assert checked.returncode == 1 and "there are no backups" in checked.stderr
 
 

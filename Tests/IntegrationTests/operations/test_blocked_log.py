@@ -1,9 +1,11 @@
-"""A member or a proxy serves and shuts down normally although nobody reads its log."""
+"""A member or a proxy serves and shuts down normally although nobody reads its log. Each process waits two seconds
+for its log before it exits, so the cases of a test run side by side."""
 
 import contextlib
 import fcntl
 import os
 import re
+import signal
 import socket
 
 import pytest
@@ -18,7 +20,7 @@ class FullPipe:
     """A named pipe whose buffer is full."""
 
     def __init__(self, directory):
-        self.path = str(directory / "pipe")
+        self.path = os.path.join(directory, "pipe")
         os.mkfifo(self.path)
         self.descriptor = os.open(self.path, os.O_RDWR | os.O_NONBLOCK)
         fcntl.fcntl(self.descriptor, fcntl.F_SETPIPE_SZ, 4096)
@@ -26,10 +28,6 @@ class FullPipe:
             while True:
                 os.write(self.descriptor, b"\n" * 4096)
         self.text = b""
-
-    def wrapper(self):
-        """Returns a command prefix that redirects the standard output and error of a program to the pipe."""
-        return ["sh", "-c", 'exec "$@" >"$0" 2>&1', self.path]
 
     def read(self):
         with contextlib.suppress(BlockingIOError):
@@ -42,20 +40,32 @@ class FullPipe:
 
 
 @pytest.fixture
-def pipe(closing, tmp_path):
-    return closing(FullPipe(tmp_path))
+def blocked(closing):
+    """Yields a function that returns a new member, which writes its output to its full `pipe`."""
+    def make(name, *flags):
+        member = closing(Member(name))
+        member.pipe = closing(FullPipe(member.directory))
+        member.wrapper = ["sh", "-c", 'exec "$@" >"$0" 2>&1', member.pipe.path]
+        member.flags = [flag.format(pipe=member.pipe.path) for flag in flags]
+        return member
+    return make
 
 
-@pytest.mark.parametrize("flags", [
-    [], ["--log-outputs=stdout"], ["--log-outputs={pipe}"], ["--audit-log={pipe}"],
-    ["--log-outputs={pipe}", "--enable-log-rotation"]], ids=" ".join)
-def test_member_serves_and_stops(closing, pipe, flags):
-    member = closing(Member("m", flags=[flag.format(pipe=pipe.path) for flag in flags]))
-    member.wrapper = pipe.wrapper()
-    member.start().wait_ready()
-    assert member.put("/k", "v").status == 201
-    assert member.request("GET", "/livez").status == 200
-    assert member.terminate() == 0
+def assert_stop(members):
+    for member in members:
+        member.signal(signal.SIGTERM)
+    for member in members:
+        assert member.wait_exit() == 0, (member.name, member.flags)
+
+
+def test_member_serves_and_stops(blocked):
+    members = [blocked("m", *flags).start() for flags in (
+        [], ["--log-outputs=stdout"], ["--log-outputs={pipe}"], ["--audit-log={pipe}"],
+        ["--log-outputs={pipe}", "--enable-log-rotation"])]
+    for member in members:
+        assert member.wait_ready().put("/k", "v").status == 201, member.flags
+        assert member.request("GET", "/livez").status == 200, member.flags
+    assert_stop(members)
 
 
 def test_named_pipe_that_was_never_opened(start, tmp_path):
@@ -63,10 +73,8 @@ def test_named_pipe_that_was_never_opened(start, tmp_path):
     assert start(flags=[f"--log-outputs={tmp_path}/pipe"]).terminate() == 0
 
 
-def test_dropped_lines_are_counted_and_reported(closing, pipe):
-    member = closing(Member("m", flags=["--cors=http://" + "a" * 50_000]))
-    member.wrapper = pipe.wrapper()
-    member.start().wait_ready()
+def test_dropped_lines_are_counted_and_reported(blocked):
+    member = blocked("m", "--cors=http://" + "a" * 50_000).start().wait_ready()
 
     def dropped():
         page = member.request("GET", "/metrics").body
@@ -75,32 +83,27 @@ def test_dropped_lines_are_counted_and_reported(closing, pipe):
     for _ in range(30):
         assert member.request("GET", "/version", headers=[("Origin", "http://b")]).status == 403
     assert dropped() > 0
-    report = eventually(lambda: re.search(rb'"dropped log lines[^\n]*"count":(\d+)', pipe.read()),
+    report = eventually(lambda: re.search(rb'"dropped log lines[^\n]*"count":(\d+)', member.pipe.read()),
                         30, "the report", pause=0.001)
     assert int(report[1]) == dropped()
-    assert b"starting an etcd server" in pipe.text
+    assert b"starting an etcd server" in member.pipe.text
 
 
-@pytest.mark.parametrize("kind", ["v2", "grpc", "gateway"])
-def test_proxy_serves_and_stops(start, closing, pipe, kind):
-    member, proxy = start(), closing(Member(kind))
-    proxy.wrapper = pipe.wrapper()
-    flags = ["start", "--listen-addr=%s:%d" % proxy.address, f"--endpoints={member.client}"]
-    proxy.start(command={
-        "v2": ["--proxy=on", "--data-dir", proxy.data_dir, "--listen-client-urls", proxy.client,
-               f"--initial-cluster=a={member.peer}"],
-        "grpc": ["grpc-proxy", *flags], "gateway": ["gateway", *flags]}[kind])
-    eventually(lambda: proxy.request("GET", "/health", timeout=5).status == 200, 40, "the proxy")
-    assert proxy.terminate() == 0
+def test_proxy_serves_and_stops(start, blocked):
+    member = start()
+    v2, grpc, gateway = proxies = [blocked(kind) for kind in ("v2", "grpc-proxy", "gateway")]
+    v2.start(command=["--proxy=on", "--data-dir", v2.data_dir, "--listen-client-urls", v2.client,
+                      f"--initial-cluster=a={member.peer}"])
+    for proxy in (grpc, gateway):
+        proxy.start(command=[proxy.name, "start", "--listen-addr=%s:%d" % proxy.address, "--endpoints", member.client])
+    for proxy in proxies:
+        eventually(lambda: proxy.request("GET", "/health", timeout=5).status == 200, 40, proxy.name)
+    assert_stop(proxies)
 
 
-@pytest.mark.parametrize("words, code", [
-    (["--listen-client-urls=http://{taken}", "--advertise-client-urls=http://{taken}"], 1),
-    (["--no-such-flag"], 2), (["grpc-proxy", "start", "--listen-addr={taken}"], 1)])
-def test_failed_startup_exits(closing, pipe, words, code):
-    taken = closing(socket.create_server(("127.0.0.1", harness.free_port())))
-    member = closing(Member("m"))
-    member.wrapper = pipe.wrapper()
-    words = [word.format(taken="%s:%d" % taken.getsockname()) for word in words]
-    member.start(command=words if words[0] == "grpc-proxy" else member.standard_flags() + words)
-    assert member.wait_exit() == code
+def test_failed_startup_exits(closing, blocked):
+    taken = "%s:%d" % closing(socket.create_server(("127.0.0.1", harness.free_port()))).getsockname()
+    failing = [blocked("m", f"--listen-client-urls=http://{taken}", f"--advertise-client-urls=http://{taken}").start(),
+               blocked("m", "--no-such-flag").start(),
+               blocked("proxy").start(command=["grpc-proxy", "start", f"--listen-addr={taken}"])]
+    assert [each.wait_exit() for each in failing] == [1, 2, 1]

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -32,6 +33,12 @@ def enable_auth(member):
         done(client.call("AuthEnable"))
 
 
+def side_by_side(*commands, run=diagnose):
+    """Returns the results for several lists of arguments. Each run observes the members for two seconds."""
+    with ThreadPoolExecutor() as pool:
+        return list(pool.map(lambda words: run(*words), commands))
+
+
 def run_advice(finding, member):
     """Runs the command that a finding names."""
     _, *words = finding["next"][0].split()
@@ -42,7 +49,7 @@ def run_advice(finding, member):
 
 @pytest.fixture(scope="module")
 def cluster():
-    with harness.Cluster(3) as made:
+    with harness.Cluster(3, flags=CHEAP_PASSWORDS) as made:
         yield made
 
 
@@ -68,52 +75,56 @@ def test_healthy(cluster):
 # Faults of the cluster
 
 
-def test_member_down(cluster):
-    lost = cluster.followers()[0]
+def test_leader_changes_clocks_and_a_member_that_is_down(closing):
+    def earlier(found):
+        time = email.utils.parsedate_to_datetime(found[0].decode())
+        return email.utils.format_datetime(time - datetime.timedelta(seconds=30), usegmt=True).encode()
+    cluster = closing(harness.Cluster(3)).start()
+    for _ in range(5):
+        with Client(cluster.leader().client) as client:
+            status = client.status()
+            target = next(m.ID for m in done(client.call("MemberList")).members if m.ID != status.leader)
+            done(client.call("MoveLeader", targetID=target))
+    slow, lost = cluster.followers()
     lost.kill()
-    found = diagnose("--endpoints", cluster.leader().client)["member-down"]
-    assert found["severity"] == "problem" and lost.name in found["summary"]
-    assert "2 of 3 voters respond" in found["evidence"]
-    cluster.revived()
+    relay = closing(Relay(slow.address, lambda part, _: re.sub(rb"(?<=Date: )[^\r]+", earlier, part)))
+    found = diagnose("--endpoints", relay.url)
+    assert "leader-changes" in found
+    assert found["clocks-differ"]["summary"].endswith(f"ahead of the clock of {slow.name}")
+    down = found["member-down"]
+    assert down["severity"] == "problem" and lost.name in down["summary"]
+    assert "2 of 3 voters respond" in down["evidence"]
 
 
-def test_member_not_started(cluster):
-    with Client(cluster.leader().client) as client:
-        def add():
-            """The cluster rejects this request until all members have been connected for five seconds."""
-            answer = client.call("MemberAdd", peerURLs=["http://127.0.0.1:1"], isLearner=True)
-            return answer if answer.ok else None
-        added = harness.eventually(add, 20, "a new member")
-        found = diagnose("--endpoints", cluster.members[0].client)["member-not-started"]
-        assert "http://127.0.0.1:1" in found["evidence"]
-        run_advice(found, cluster.members[0])
+def test_unused_leases_an_alarm_and_a_member_not_started(start):
+    member = start()
+    with Client(member.client) as client:
+        leases = [client.grant(600).ID for _ in range(1_000)]
+        added = done(client.call("MemberAdd", peerURLs=["http://127.0.0.1:1"], isLearner=True))
+        done(client.call("Alarm", action="ACTIVATE", memberID=client.status().header.member_id, alarm="NOSPACE"))
+        found = diagnose("--endpoints", member.client)
+        assert "1000 leases" in found["lease-leak"]["evidence"]
+        assert int(found["lease-leak"]["next"][0].split()[-2], 16) in leases
+        run_advice(found["no-space"], member)
+        assert not done(client.call("Alarm")).alarms
+        assert "http://127.0.0.1:1" in found["member-not-started"]["evidence"]
+        run_advice(found["member-not-started"], member)
         # The advice has not removed the member, which may be about to start.
         done(client.call("MemberRemove", ID=added.member.ID))
 
 
-def test_alarm(cluster):
-    member = cluster.members[0]
-    with Client(member.client) as client:
-        number = client.status().header.member_id
-        done(client.call("Alarm", action="ACTIVATE", memberID=number, alarm="NOSPACE"))
-        found = diagnose("--endpoints", member.client)["no-space"]
-        run_advice(found, member)
-        assert not done(client.call("Alarm")).alarms
-
-
 def test_users(cluster):
     endpoints = ["--endpoints", ",".join(member.client for member in cluster.members)]
+    enable_auth(cluster.members[0])
     with Client(cluster.members[0].client) as client:
-        done(client.call("UserAdd", name="root", password="secret"))
-        done(client.call("UserGrantRole", user="root", role="root"))
-        done(client.call("AuthEnable"))
         token = done(client.call("Authenticate", name="root", password="secret")).token
         try:
             # Two URLs of one member are recognized without a user, too.
-            found = diagnose("--endpoints", f"{endpoints[1]},localhost:{cluster.members[0].address[1]}")
+            found, as_root = side_by_side(["--endpoints", f"{endpoints[1]},localhost:{cluster.members[0].address[1]}"],
+                                          [*endpoints, "--user", "root:secret"])
             assert list(found) == ["not-measured", "repair-login-missing"]
             assert found["not-measured"]["next"][0].endswith("diagnose --user root")
-            assert list(diagnose(*endpoints, "--user", "root:secret")) == ["repair-login-missing"]
+            assert list(as_root) == ["repair-login-missing"]
         finally:
             done(client.call("AuthDisable", metadata=[("token", token)]))
 
@@ -168,23 +179,19 @@ def test_member_that_waits_to_bootstrap(closing, state):
     documents.assert_shows("diagnose-member-waits", shown.stdout)
 
 
-def test_clocks(cluster, closing):
-    def earlier(found):
-        time = email.utils.parsedate_to_datetime(found[0].decode())
-        return email.utils.format_datetime(
-            time - datetime.timedelta(seconds=30), usegmt=True).encode()
-    slow = cluster.members[1]
-    relay = closing(Relay(slow.address, lambda part, _: re.sub(rb"(?<=Date: )[^\r]+", earlier, part)))
-    found = diagnose("--endpoints", relay.url)["clocks-differ"]
-    assert found["summary"].endswith(f"ahead of the clock of {slow.name}")
+def test_pages_that_are_missing_or_absurd(member, closing):
+    def without(request):
+        return lambda part, _: None if request in part else part
 
-
-@pytest.mark.parametrize("page", ["health", "metrics"])
-def test_page_without_response(member, closing, page):
-    request = f"GET /{page} ".encode()
-    relay = closing(Relay(member.address, lambda part, _: None if request in part else part))
-    found = diagnose("--endpoints", relay.url)["not-measured"]
-    assert found["severity"] == "unknown" and page in found["summary"]
+    def absurd(part, _):
+        """Pads the changed line, so that the response keeps its length."""
+        return re.sub(rb"(?m)^# HELP process_open_fds .*$",
+                      lambda line: b"process_open_fds 1e300".ljust(len(line[0])), part)
+    changes = [without(b"GET /health "), without(b"GET /metrics "), absurd]
+    *missing, found = side_by_side(*(["--endpoints", closing(Relay(member.address, each)).url] for each in changes))
+    for page, each in zip(("health", "metrics"), missing):
+        assert each["not-measured"]["severity"] == "unknown" and page in each["not-measured"]["summary"]
+    assert "descriptors-low" in found
 
 
 def test_port_that_serves_only_grpc(member, closing):
@@ -194,33 +201,25 @@ def test_port_that_serves_only_grpc(member, closing):
     assert result.returncode == 0 and "only gRPC" in result.stdout, result
 
 
-def test_absurd_metrics(member, closing):
-    """The relay pads the changed line, so that the response keeps its length."""
-    def change(part, _):
-        return re.sub(rb"(?m)^# HELP process_open_fds .*$",
-                      lambda line: b"process_open_fds 1e300".ljust(len(line[0])), part)
-    relay = closing(Relay(member.address, change))
-    assert "descriptors-low" in diagnose("--endpoints", relay.url)
-
-
-def test_other_endpoints(cluster, member, closing):
-    """Two endpoints lead to the same member of another cluster, and one endpoint does not respond."""
-    alias = closing(Relay(member.address, lambda part, _: part)).url
-    closed = f"127.0.0.1:{harness.free_port()}"
-    found = diagnose("--endpoints", f"{cluster.members[0].client},{member.client},{alias},{closed}")
-    assert "duplicate-member" not in found
-    assert member.client in found["clusters-differ"]["evidence"]
-    assert closed in found["not-measured"]["summary"]
-
-
 def balancer(*members):
     """Each connection goes to the next member."""
     return Relay(itertools.cycle(member.address for member in members).__next__, lambda part, _: part)
 
 
-def test_load_balancer(cluster, member, closing):
-    assert diagnosis.report("--endpoints", closing(balancer(*cluster.members)).url)["healthy"]
-    assert "clusters-differ" in diagnose("--endpoints", closing(balancer(*cluster.members, member)).url)
+def test_load_balancers_and_other_endpoints(cluster, member, closing):
+    """In the last run, two endpoints lead to the same member of another cluster, and one does not respond."""
+    own, mixed, alias = (closing(balancer(*members)).url
+                         for members in (cluster.members, [*cluster.members, member], [member]))
+    closed = f"127.0.0.1:{harness.free_port()}"
+    reports = side_by_side(["--endpoints", own], ["--endpoints", mixed],
+                           ["--endpoints", f"{cluster.members[0].client},{member.client},{alias},{closed}"],
+                           run=diagnosis.report)
+    assert reports[0]["healthy"]
+    balanced, found = ({each["name"]: each for each in report["findings"]} for report in reports[1:])
+    assert "clusters-differ" in balanced
+    assert "duplicate-member" not in found
+    assert member.client in found["clusters-differ"]["evidence"]
+    assert closed in found["not-measured"]["summary"]
 
 
 def test_unusable_advertised_urls(closing):
@@ -291,26 +290,7 @@ def test_followers_that_cannot_reach_each_other(closing):
                        "the end of the finding")
 
 
-def test_leader_changes(cluster):
-    """This must be the last test that uses the shared cluster, because the members remember the leader changes."""
-    for _ in range(5):
-        with Client(cluster.leader().client) as client:
-            status = client.status()
-            target = next(m.ID for m in done(client.call("MemberList")).members
-                          if m.ID != status.leader)
-            done(client.call("MoveLeader", targetID=target))
-    assert "leader-changes" in diagnose("--endpoints", cluster.members[0].client)
-
-
 # Faults of clients
-
-
-def test_unused_leases(member):
-    with Client(member.client) as client:
-        leases = [client.grant(600).ID for _ in range(1_000)]
-    found = diagnose("--endpoints", member.client)["lease-leak"]
-    assert "1000 leases" in found["evidence"]
-    assert int(found["next"][0].split()[-2], 16) in leases
 
 
 def test_kept_watches(member):

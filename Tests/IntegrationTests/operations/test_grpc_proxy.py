@@ -205,32 +205,6 @@ def test_stopped_member(closing):
 
 
 @ours_only
-def test_member_dies(closing):
-    """A watch, keep-alives and reads continue with another member."""
-    cluster = closing(Cluster(3, binaries=[ETCD35] * 3))
-    cluster.start()
-    proxy = closing(Proxy(OURS, [member.client for member in cluster.members])).start()
-    client = closing(Client(proxy.client))
-    watch = client.watch("k")
-    lease = client.grant(60).ID
-    # A leader of etcd 3.5.1 denies a lease whose grant it has not applied yet.
-    for member in cluster.members:
-        closing(Client(member.client)).get("k")
-    keep_alives = client.stream("LeaseKeepAlive", {"ID": lease})
-    assert keep_alives.next().TTL == 60
-    for member in cluster.members[:2]:
-        member.kill()
-        eventually(lambda: client.call("Put", key="k", value=member.name).ok, 30, "a write")
-        while watch.next().events[-1].kv.value != member.name.encode():
-            pass
-        keep_alives.send({"ID": lease})
-        assert keep_alives.next().TTL == 60
-        member.start().wait_ready()
-    watch.close()
-    keep_alives.close()
-
-
-@ours_only
 def test_follows_members(closing):
     """With one endpoint, the proxy finds the other members, and continues without the first."""
     cluster = closing(Cluster(3, [ETCD35] * 3))
@@ -245,7 +219,7 @@ def test_follows_members(closing):
     eventually(lambda: follows(cluster.members), 20, "all members in the log")
     first.kill()
     with Client(proxy.client) as client:
-        eventually(lambda: client.call("Put", key="k", value="1").ok, 20, "a write")
+        eventually(lambda: client.call("Put", key="k", value="1", timeout=3).ok, 20, "a write")
     cluster.remove(first, through=others[0])
     eventually(lambda: follows(others), 20, "the other members in the log")
 

@@ -122,6 +122,7 @@ def test_files(files, member):
     data, backup = files / "data", files / "backup.db"
     database = data / "member/snap/db"
     shutil.copy(backup, files / member.backup_name)
+    shutil.copytree(database.parent, files / "fragmented/member/snap")
     commands = [
         (f"checking .*: {AMOUNT}", 30, "check", "--data-dir", data),
         (f"checking .*: {AMOUNT}", 30, "snapshot", "status", database),
@@ -130,6 +131,7 @@ def test_files(files, member):
          "--name", member.name),
         (f"checking etcd-.*: {AMOUNT}", 500, "snapshot", "list", f"file://{files}", "--check"),
         ("copying .*: ", 30, "ctl", "backup", "--data-dir", data, "--backup-dir", files / "copy", "--with-v3"),
+        (f"defragmenting .*: ({AMOUNT}|{TIME})", 60, "defrag", "--data-dir", files / "fragmented"),
     ]
 
     def run(pattern, milliseconds, *words):
@@ -137,14 +139,14 @@ def test_files(files, member):
         return Terminal(*words, before=slowly(milliseconds), **api).wait_for(pattern).finish()
     # `hashkv` reads mapped memory, and releases it from time to time.
     hashing = Terminal("hashkv", database, before=slowly(700, "madvise"))
-    assert "B/s" not in hashing.wait_for(f"(reading|hashing) .*: ({AMOUNT}|{TIME})").finish()
-    with ThreadPoolExecutor() as pool:
-        shown = list(pool.map(lambda command: run(*command), commands))
+    with ThreadPoolExecutor(len(commands)) as pool:
+        results = pool.map(lambda command: run(*command), commands)
+        assert "B/s" not in hashing.wait_for(f"(reading|hashing) .*: ({AMOUNT}|{TIME})").finish()
+    shown = list(results)
     assert shown[0].endswith(f"{data} has no problems\r\n")
     assert not any("B/s" in text for text in shown), "no line of progress is left"
     # These commands change the data directory.
     for pattern, milliseconds, *words in [
-            (f"defragmenting .*: ({AMOUNT}|{TIME})", 60, "defrag", "--data-dir", data),
             (f"reading .*: {AMOUNT}", 50, "migrate", "--data-dir", data, "--target-version", "3.6"),
             (f"(reading|checking) .*: {AMOUNT}", 30, "recover", "--data-dir", data)]:
         assert "B/s" not in run(pattern, milliseconds, *words)
@@ -164,7 +166,7 @@ def test_s3(member, files, s3):
 
 
 def test_requests(member):
-    """Each command shows what it waits for while the member is stopped."""
+    """Each command shows what it waits for while the member is stopped. Scripts get no progress line."""
     at = ["ctl", "--endpoints", member.client, "--command-timeout", "60s"]
     address = re.escape(member.client)
     commands = [
@@ -177,14 +179,18 @@ def test_requests(member):
         (f"checking {address}: {TIME}", "healthcheck", "--endpoints", member.client, "--timeout", "60s"),
     ]
     with stopped(member):
+        # When a later command on a terminal shows its progress, this command would have shown it as well.
+        piped = subprocess.Popen(
+            [US, *at, "get", "key01", "--keys-only"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         terminals = [(Terminal(*words), pattern) for pattern, *words in commands]
-        for terminal, pattern in terminals:
-            terminal.wait_for(pattern)
         # `diagnose` times out, because the member does not respond.
         Terminal("diagnose", "--dial-timeout", "4s", "--endpoints", member.client).wait_for(
             f"examining the cluster: {TIME}").finish(1)
+        for terminal, pattern in terminals:
+            terminal.wait_for(pattern)
     for terminal, _ in terminals:
         assert not re.search(r": \d+s", terminal.finish())
+    assert piped.communicate() == ("key01\n\n", "")
 
 
 def test_transfers(member, tmp_path):
@@ -211,18 +217,6 @@ def test_lock(member):
     owner.process.send_signal(signal.SIGINT)
     owner.finish()
     assert second.finish() == "mine\r\n"
-
-
-def test_without_terminal(member):
-    """Scripts get the output without a progress line."""
-    command = ["ctl", "--endpoints", member.client, "--command-timeout", "60s", "get", "key01", "--keys-only"]
-    with stopped(member):
-        process = subprocess.Popen(
-            [US, *command], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        # When a later command on a terminal shows its progress, this command would have shown it as well.
-        other = Terminal(*command).wait_for("waiting for")
-    other.finish()
-    assert process.communicate() == ("key01\n\n", "")
 
 
 def test_join(start, closing):

@@ -228,7 +228,7 @@ def test_stream_through_our_proxy(behind, start, closing, reference):
 @pytest.mark.long_except("ours")
 def test_members_change(front, closing, reference):
     """The proxy follows membership changes, remembers them, and skips members that are down."""
-    cluster = closing(Cluster(1, binaries=[REFERENCE]))
+    cluster = closing(Cluster(1, binaries=[REFERENCE], flags=["--strict-reconfig-check=false"]))
     cluster.start()
     first = cluster.members[0]
     flags = ["--proxy-refresh-interval", "300", "--proxy-failure-wait", "200"]
@@ -244,7 +244,7 @@ def test_members_change(front, closing, reference):
     first.kill()
 
     def written():
-        return proxy.put("/k", "1").status in (200, 201)
+        return proxy.request("PUT", proxy.key("/k"), form={"value": "1"}, timeout=3).status in (200, 201)
     eventually(written, 20, "a write without the first member")
     # After a restart, the proxy knows the members although the flag names only the dead one.
     proxy.terminate()

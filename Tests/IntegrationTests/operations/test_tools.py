@@ -422,7 +422,7 @@ def test_save_over_tls(closing, tmp_path):
         image.unlink()
     for flags in (trust, [*trust, "--cert", wrong.cert, "--key", wrong.key],
                   ["--cert", pair.cert, "--key", pair.key]):
-        code, _, errors = save(member, image, *flags, endpoint=member.secure)
+        code, _, errors = save(member, image, *flags, "--command-timeout=1s", endpoint=member.secure)
         assert code == 5 and errors.count("Error: ") == 1, errors
         assert not image.exists() and not os.path.exists(f"{image}.part")
     code, _, errors = save(member, image, "--cert", pair.cert, endpoint=member.secure)
@@ -446,7 +446,7 @@ def test_save_refusals(tmp_path):
     """The tool fails without an endpoint, with too many endpoints, and if it cannot create the file."""
     image = tmp_path / "image.db"
     port = harness.free_port()
-    code, _, errors = save(None, image, endpoint=f"127.0.0.1:{port}")
+    code, _, errors = save(None, image, "--command-timeout=1s", endpoint=f"127.0.0.1:{port}")
     assert code == 5 and str(port) in errors
     code, _, errors = save(None, image, endpoint="a:1,b:2")
     assert (code, errors) == (

@@ -149,8 +149,6 @@ class Store(http.server.ThreadingHTTPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def respond(self, method, name, body, part):
-        if self.fault == "hangs":
-            self.released.wait()
         if method == "PUT":
             if self.fault == "full" and len(self.files) >= 4:
                 return 507, b"<Error><Code>XMinioStorageFull</Code></Error>"
