@@ -24,8 +24,9 @@ import tls_certs
 import tutorial
 import v3_reference
 
-pytestmark = pytest.mark.skipif(
-    harness.TESTING_REFERENCE, reason="the image holds our program only")
+# A second process would wait for the same build, and unpack the image again.
+pytestmark = [pytest.mark.xdist_group("test_image.py"),
+              pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the image holds our program only")]
 
 # How the tutorials call an image of etcd. Addresses are those of the three machines.
 STYLES = {

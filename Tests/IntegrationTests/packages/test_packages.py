@@ -17,8 +17,9 @@ from package_tools import CONF, DATA, LAYOUTS, build, checksum, make_newer
 from recovery import assert_recovered
 from remote import Remote
 
-pytestmark = pytest.mark.skipif(
-    harness.TESTING_REFERENCE, reason="packages are made of our program only")
+# Further processes would only wait for the same builds.
+pytestmark = [pytest.mark.xdist_group("test_packages.py"),
+              pytest.mark.skipif(harness.TESTING_REFERENCE, reason="packages are made of our program only")]
 
 
 @pytest.fixture(scope="module")

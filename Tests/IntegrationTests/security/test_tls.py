@@ -82,15 +82,12 @@ def answered(*arguments, **named):
     return curl(*arguments, **named)[0]
 
 
-def questions(member, ca, pair):
-    """Returns the requests that are sent with each certificate, to every port and over every protocol."""
+def questions(member, ca, pair, is_thorough):
+    """Returns the requests that are sent with a certificate: to every port, and over both versions of HTTP. The
+    thorough ones add the other APIs of the client port, which have the same handshake."""
     asked = {"ca": ca, "pair": pair}
-    body = json.dumps({"key": "YQ=="})
-    return {
+    found = {
         "client, HTTP/1.1": lambda: answered(member.secure + "/version", "--http1.1", **asked),
-        "client, HTTP/2": lambda: answered(member.secure + "/version", "--http2", **asked),
-        "v2": lambda: answered(member.secure + "/v2/keys/", "--http1.1", **asked),
-        "gateway": lambda: answered(member.secure + "/v3/kv/range", "-d", body, **asked),
         "gRPC": lambda: answered(
             member.secure + "/etcdserverpb.KV/Range", "--http2", "-H", "te: trailers", "-H",
             "content-type: application/grpc", "--data-binary", "@" + EMPTY_CALL, **asked),
@@ -98,18 +95,18 @@ def questions(member, ca, pair):
         # The peer port of the reference does not support HTTP/2.
         "peer": lambda: answered(member.peer + "/version", "--http1.1", **asked),
     }
+    if is_thorough:
+        found |= {
+            "client, HTTP/2": lambda: answered(member.secure + "/version", "--http2", **asked),
+            "v2": lambda: answered(member.secure + "/v2/keys/", "--http1.1", **asked),
+            "gateway": lambda: answered(member.secure + "/v3/kv/range", "-d", '{"key": "YQ=="}', **asked),
+            "etcdctl": lambda: etcdctl(member.secure, "get", "a", **asked).returncode == 0}
+    return found
 
 
-def verdicts(member, world, names, with_tool=False):
-    tasks = {}
-    for name in names:
-        pair = world.clients[name]
-        if with_tool and name in ("good", "none"):
-            tasks[name, "etcdctl"] = lambda pair=pair: etcdctl(
-                member.secure, "get", "a", ca=world.ca.cert, pair=pair).returncode == 0
-        for what, ask in questions(member, world.ca.cert, pair).items():
-            tasks[name, what] = ask
-    return in_parallel(tasks)
+def verdicts(member, world, names, thorough=()):
+    return in_parallel({(name, what): ask for name in names for what, ask in questions(
+        member, world.ca.cert, world.clients[name], name in thorough).items()})
 
 
 def secure(world, binary, metrics=True, **more):
@@ -135,7 +132,7 @@ def test_accepted_certificates(world, closing, etcd):
     members = {release: closing(secure(world, PROGRAMS[release])).start() for release in ("ours", etcd)}
     for member in members.values():
         member.wait_ready()
-    found = {release: verdicts(member, world, world.clients, with_tool=True)
+    found = {release: verdicts(member, world, world.clients, thorough=("good", "no common name", "none"))
              for release, member in members.items()}
     assert not differences(found)
     ours = found["ours"]
@@ -172,8 +169,7 @@ def test_allowed_names(world, closing, client, peer):
         members[release] = closing(secure(world, binary, flags=[*client, *peer])).start()
     for release, member in members.items():
         member.wait_ready()
-        found[release] = {question: verdict for question, verdict
-                          in verdicts(member, world, names).items() if question[1] != "gateway"}
+        found[release] = verdicts(member, world, names)
     assert not differences(found)
 
 

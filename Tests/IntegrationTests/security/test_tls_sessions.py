@@ -166,21 +166,24 @@ def test_several_revocation_lists_in_a_file(world, der):
 def test_invalid_files_are_reported(world):
     """An invalid revocation list may revoke any certificate, so none is accepted. If a key is
     invalid, the previous key stays in use."""
-    def is_reported():
+    def is_reported(failing):
         page = world.member.request("GET", "/metrics").body.decode()
+        return all(f'etcd_swift_tls_reload_failing{{side="{side}"}} {failing}' in page for side in ("client", "peer"))
+
+    def is_diagnosed():
         done = harness.run([harness.OURS, "diagnose", "-w", "json", "--endpoints", world.member.client])
-        found = "tls-files-invalid" in [each["name"] for each in json.loads(done.stdout)["findings"]]
-        for side in ("client", "peer"):
-            assert f'etcd_swift_tls_reload_failing{{side="{side}"}} {int(found)}' in page
-        return found
+        return "tls-files-invalid" in [each["name"] for each in json.loads(done.stdout)["findings"]]
     visitors = world.visitors(world.ca.leaf("leaf"))
     for path, served in ((world.ca.crl_file, []), (world.server.key, visitors), (world.ca.cert, visitors)):
         path = pathlib.Path(path)
         good = path.read_bytes()
         path.write_bytes(good[:len(good) // 2])
-        assert ever_served(visitors) == served and is_reported(), path
+        assert ever_served(visitors) == served and is_reported(1), path
+        # `diagnose` reads only that metric, so one file is enough for it.
+        assert served or is_diagnosed()
         path.write_bytes(good)
-        assert ever_served(visitors) == visitors and not is_reported(), path
+        assert ever_served(visitors) == visitors and is_reported(0), path
+    assert not is_diagnosed()
     assert "revocation list; rejecting all certificates" in world.member.log()
 
 

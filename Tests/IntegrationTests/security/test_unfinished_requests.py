@@ -58,13 +58,12 @@ BEGINNINGS = {
 
 
 @pytest.fixture
-def small_member(closing):
-    return little_memory.limited(closing(harness.Member("small")), 4 * BUDGET_MIB).start().wait_ready()
+def start_small(closing):
+    return lambda: little_memory.limited(closing(harness.Member("small")), 4 * BUDGET_MIB).start().wait_ready()
 
 
-@pytest.mark.parametrize("kind", BEGINNINGS)
-def test_stalled_requests_are_dropped(small_member, closing, kind):
-    member, (beginning, size) = small_member, BEGINNINGS[kind]
+def stall(member, closing, kind):
+    beginning, size = BEGINNINGS[kind]
     slow = closing(rawhttp.Wire(member.address, 60))
     slow.send(post("/v2/keys/slow", 100_006) + b"value=")
     wires = [closing(rawhttp.Wire(member.address, 60)) for _ in range(int(BUDGET_MIB / size))]
@@ -82,8 +81,15 @@ def test_stalled_requests_are_dropped(small_member, closing, kind):
     harness.eventually(lambda: "evicted client connections" in member.log(), 20, "a warning")
 
 
-def test_stalled_calls_give_way(small_member):
-    with v3_wire.Connection(small_member.address) as wire, Client(small_member.client) as client:
+def test_stalled_requests_are_dropped(start_small, closing):
+    with concurrent.futures.ThreadPoolExecutor(len(BEGINNINGS)) as threads:
+        for each in [threads.submit(stall, start_small(), closing, kind) for kind in BEGINNINGS]:
+            each.result()
+
+
+def test_stalled_calls_give_way(start_small):
+    member = start_small()
+    with v3_wire.Connection(member.address) as wire, Client(member.client) as client:
         for number in range(1, 2 * BUDGET_MIB, 2):
             wire.headers(number, v3_wire.grpc_headers("/etcdserverpb.KV/Put"))
             wire.data(number, v3_wire.message(bytes(MIB))[:60_000], end=False)

@@ -177,61 +177,60 @@ def test_cluster_health_and_list(servers):
     assert "cluster is healthy" in outputs[0][1] and "isLeader=true" in outputs[1][1]
 
 
-def member_changes(binary):
+def member_changes(members):
     """Checks the health of a cluster of three, and lists, adds, updates and removes members."""
     outputs = []
-    # On a busy machine, a shorter timeout lets an election interrupt one of the commands.
-    with harness.Cluster(3, [binary] * 3, flags=["--election-timeout", "3000"]) as cluster:
-        members = cluster.members
-        added_url = f"http://127.0.0.1:{harness.free_port()}"
-        other_url = f"http://127.0.0.1:{harness.free_port()}"
+    added_url = f"http://127.0.0.1:{harness.free_port()}"
+    other_url = f"http://127.0.0.1:{harness.free_port()}"
 
-        def command(*words):
-            code, text = etcdctl(members, *words)
-            text = text.replace(added_url, "ADDED").replace(other_url, "OTHER")
-            lines = [re.sub(r"isLeader=\w+", "isLeader=?", line) for line in text.splitlines()]
-            if code:
-                # Errors name the endpoints in the random order in which they were tried.
-                lines = [re.sub(r"CLIENT\d", "CLIENT", line) for line in lines]
-            # Members are listed in the order of their IDs, which differ from run to run.
-            if words[0] == "cluster-health" or words[1:] == ("list",):
-                lines.sort()
-            if words[1:2] == ("add",):
-                settings = [line for line in lines if line.startswith("ETCD_INITIAL_CLUSTER=")]
-                listed = sorted(settings[0].split('"')[1].split(",")) if settings else None
-                lines = [line for line in lines if line not in settings] + [listed]
-            outputs.append((words[:2], code, lines))
-            return text
+    def command(*words):
+        code, text = etcdctl(members, *words)
+        text = text.replace(added_url, "ADDED").replace(other_url, "OTHER")
+        lines = [re.sub(r"isLeader=\w+", "isLeader=?", line) for line in text.splitlines()]
+        if code:
+            # Errors name the endpoints in the random order in which they were tried.
+            lines = [re.sub(r"CLIENT\d", "CLIENT", line) for line in lines]
+        # Members are listed in the order of their IDs, which differ from run to run.
+        if words[0] == "cluster-health" or words[1:] == ("list",):
+            lines.sort()
+        if words[1:2] == ("add",):
+            settings = [line for line in lines if line.startswith("ETCD_INITIAL_CLUSTER=")]
+            listed = sorted(settings[0].split('"')[1].split(",")) if settings else None
+            lines = [line for line in lines if line not in settings] + [listed]
+        outputs.append((words[:2], code, lines))
+        return text
 
-        def settled(*words):
-            """Until the members have been connected for five seconds, changes are refused."""
-            for _ in range(60 * harness.SLOWNESS):
-                text = command(*words)
-                if outputs[-1][1] == 0:
-                    return text
-                outputs.pop()
-                time.sleep(0.25)
-            raise AssertionError(f"{words}: {text}")
+    def settled(*words):
+        """Until the members have been connected for five seconds, changes are refused."""
+        for _ in range(60 * harness.SLOWNESS):
+            text = command(*words)
+            if outputs[-1][1] == 0:
+                return text
+            outputs.pop()
+            time.sleep(0.25)
+        raise AssertionError(f"{words}: {text}")
 
-        command("cluster-health")
-        command("member", "list")
-        settled("member", "add", "late", added_url)
-        # The message carries the ID of the new member, which only the API tells in full.
-        late = next(m["id"] for m in members[0].members() if m["peerURLs"] == [added_url])
-        command("member", "list")
-        # The reasons differ: etcd 3.4 adds no member while one is down. Our member, like 3.5, needs only a quorum.
-        command("member", "add", "twice", added_url)
-        assert outputs.pop()[1] == 1
-        settled("member", "update", late, other_url)
-        settled("member", "remove", late)
-        command("member", "remove", late)
-        command("member", "remove", "0123456789abcdef")
-        command("member", "list")
+    command("cluster-health")
+    command("member", "list")
+    settled("member", "add", "late", added_url)
+    # The message carries the ID of the new member, which only the API tells in full.
+    late = next(m["id"] for m in members[0].members() if m["peerURLs"] == [added_url])
+    command("member", "list")
+    # The reasons differ: etcd 3.4 adds no member while one is down. Our member, like 3.5, needs only a quorum.
+    command("member", "add", "twice", added_url)
+    assert outputs.pop()[1] == 1
+    settled("member", "update", late, other_url)
+    settled("member", "remove", late)
+    command("member", "remove", late)
+    command("member", "remove", "0123456789abcdef")
+    command("member", "list")
     return outputs
 
 
 def test_member_changes(reference):
-    theirs = member_changes(reference)
-    ours = member_changes(harness.OURS)
+    # On a busy machine, a shorter timeout lets an election interrupt one of the commands.
+    flags = ["--election-timeout", "3000"]
+    with harness.Cluster(3, [reference] * 3, flags) as first, harness.Cluster(3, flags=flags) as second:
+        theirs, ours = member_changes(first.members), member_changes(second.members)
     assert ours == theirs
     assert [code for _, code, _ in ours[:3]] == [0, 0, 0]

@@ -83,16 +83,11 @@ def test_directories(client):
 
 
 def test_refresh_and_expiry(client):
-    client.write("/pyt/k", "1", ttl=5)
-    client.write("/pyt/later", "1", ttl=5)
-    client.refresh("/pyt/k", ttl=300)
-    harness.eventually(lambda: "/pyt/later" not in client, 20, "the first deadline")
+    client.write("/pyt/k", "1", ttl=300)
+    assert client.refresh("/pyt/k", ttl=900).ttl > 300
     assert client.read("/pyt/k").value == "1"
     client.refresh("/pyt/k", ttl=1)
-
-    def gone():
-        return "/pyt/k" not in client
-    harness.eventually(gone, 5, "expiry")
+    harness.eventually(lambda: "/pyt/k" not in client, 5, "expiry")
 
 
 def test_watch(cluster, client):

@@ -66,60 +66,36 @@ def begin(members, key, ttl, beats, pause):
     return service, reports
 
 
-def check_times(span, event, at):
+def check_expiry(watch, key, value, span):
     """Asserts that the key has kept the deadline of its last refresh, which was set between the request and the
-    response. The event has arrived at the time `at`, which must not be before that deadline."""
+    response, and that its event does not arrive before that deadline."""
+    event, at = watch.event(), time.time()
+    assert (event["action"], event["node"]["key"], event["prevNode"]["value"]) == ("expire", key, value)
     sent, answered = span
     deadline = datetime.datetime.fromisoformat(event["prevNode"]["expiration"]).timestamp()
     assert sent - CLOCK_STEP_SECONDS <= deadline - TTL_SECONDS <= answered + CLOCK_STEP_SECONDS
     assert at >= deadline - CLOCK_STEP_SECONDS, "expired before its deadline"
 
 
-def test_watcher_notices_a_failed_service(cluster):
-    service, reports = begin(cluster.members, "/services/web", TTL_SECONDS, beats=2, pause=1.0)
-    with Watch(cluster.members[1], "/services", "&recursive=true", timeout=120) as watch:
-        event = watch.event()
-        at = time.time()
-    span = reports.get(timeout=20)
-    service.join()
-    assert (event["action"], event["node"]["key"]) == ("expire", "/services/web")
-    assert event["prevNode"]["value"] == "10.0.0.1:8080"
-    check_times(span, event, at)
-
-
 def test_registration_survives_a_leader_failure(cluster):
-    """The leader is killed while the key lives: the new leader keeps the deadline."""
+    """One service fails together with the leader, and the other one outlives it for a while. The new leader keeps
+    both deadlines, and all members agree on the expiry."""
     leader = cluster.leader()
     observers = cluster.followers()
     service, reports = begin(observers + [leader], "/services/db", TTL_SECONDS, beats=3, pause=1.0)
-    with Watch(observers[0], "/services/db", timeout=120) as watch:
-        time.sleep(1.0)
-        leader.kill()
-        event = watch.event()
-        at = time.time()
-    span = reports.get(timeout=20)
-    service.join()
-    assert event["action"] == "expire"
-    check_times(span, event, at)
-
-
-def test_service_and_leader_fail_together(cluster):
-    """A newly elected leader expires the key, and all members agree on the expiry."""
-    leader = cluster.leader()
-    observer = cluster.followers()[0]
+    time.sleep(1.0)
     before = time.time()
-    answer = observer.put("/services/both", "x", ttl=str(TTL_SECONDS))
+    assert observers[0].put("/both", "x", ttl=str(TTL_SECONDS)).status == 201
     after = time.time()
-    assert answer.status == 201
-    with Watch(observer, "/services/both", timeout=120) as watch:
+    with Watch(observers[0], "/both", timeout=120) as first, \
+            Watch(observers[1], "/services", "&recursive=true", timeout=120) as second:
         leader.kill()
-        event = watch.event()
-        at = time.time()
-    assert event["action"] == "expire"
-    check_times((before, after), event, at)
+        check_expiry(first, "/both", "x", (before, after))
+        check_expiry(second, "/services/db", "10.0.0.1:8080", reports.get(timeout=60))
+    service.join()
     leader.start().wait_ready()
     for member in cluster.members:
-        assert member.get("/services/both", "?quorum=true").json()["errorCode"] == 100
+        assert member.get("/both", "?quorum=true").json()["errorCode"] == 100
 
 
 @pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does not hold expiry back")

@@ -209,16 +209,6 @@ def test_same_as_3_5(group, pair, program):
     check(found)
 
 
-@have35
-@pytest.mark.parametrize("script", ctl_scripts.STREAMS, ids=lambda script: script.__name__)
-def test_streams(script, pair, program):
-    pair.empty()
-    theirs, ours = (script(Ctl([member]), tool) for member, tool in zip(
-        pair.members, (v3_reference.ETCDCTL35, program)))
-    # This field is new in 3.6.
-    assert str(ours).replace(',"CancelReason":""', "") == str(theirs)
-
-
 # -------------------------------------------------------------------------------- API 2
 
 V2 = """

@@ -1,6 +1,7 @@
 """Programs that use etcd3, aetcd and etcd3gw get the same results from our member as from etcd 3.5: keys, transactions,
 watches, leases, locks, members, maintenance and snapshots (v3_scenarios.py)."""
 
+import concurrent.futures
 import importlib.util
 import os
 import sys
@@ -17,26 +18,20 @@ pytestmark = [pytest.mark.release("3.5"),
               pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)]
 
 
-def play(library, binary):
-    member = harness.single(binary)
-    try:
-        environment = {"PYTHONWARNINGS": "ignore"}
-        if library == "etcd3":
-            # The generated messages of etcd3 are older than protobuf 4.
-            environment["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION"] = "python"
-        done = harness.run([sys.executable, SCRIPT, library, str(member.address[1])], 90,
-                           environment)
-        return done.stdout.splitlines() + [f"exit code {done.returncode}"] + (
-            done.stderr.splitlines()[-8:] if done.returncode else [])
-    finally:
-        member.close()
+def play(library, member):
+    environment = {"PYTHONWARNINGS": "ignore"}
+    if library == "etcd3":
+        # The generated messages of etcd3 are older than protobuf 4.
+        environment["PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION"] = "python"
+    done = harness.run([sys.executable, SCRIPT, library, str(member.address[1])], 90, environment)
+    assert done.returncode == 0, (member.binary, done.stdout, done.stderr)
+    return done.stdout.splitlines()
 
 
 @pytest.mark.parametrize("library", LIBRARIES)
-def test_scenario(library):
+def test_scenario(library, start):
     if importlib.util.find_spec(library) is None:
         pytest.skip(f"needs the Python package {library}")
-    theirs = play(library, v3_reference.ETCD35)
-    ours = play(library, harness.OURS)
-    assert theirs[-1] == "exit code 0", theirs
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        theirs, ours = pool.map(play, [library] * 2, [start(binary=v3_reference.ETCD35), start()])
     assert ours == theirs

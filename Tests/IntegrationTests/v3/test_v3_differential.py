@@ -3,6 +3,7 @@ requests, over gRPC and through the JSON gateway. Codes, messages and all fields
 printed, not only the first."""
 
 import base64
+import concurrent.futures
 import hashlib
 import json
 import urllib.parse
@@ -49,11 +50,11 @@ def test_same_streams():
     found = []
 
     def play(pair, name, script):
-        theirs, ours = (Transcript(pair, member).play(script) for member in pair.members)
+        theirs, ours = pool.map(lambda member: Transcript(pair, member).play(script), pair.members)
         lines = v3_compare.diff(theirs, ours)
         if lines:
             found.append(f"{name}:" + "".join(f"\n    {line}" for line in lines))
-    with Twins() as shared:
+    with Twins() as shared, concurrent.futures.ThreadPoolExecutor() as pool:
         for name, script in v3_table_streams.SCRIPTS.items():
             if v3_table_streams.FILLED[0] in script:
                 with Twins() as pair:

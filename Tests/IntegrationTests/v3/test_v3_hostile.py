@@ -201,8 +201,7 @@ def test_deep_nesting(member):
     with Client(member.client) as client:
         assert not client.call("Txn", data).ok
     body = b'{"success":[{"request_txn":' * 10_000
-    rawhttp.exchange(member.address, b"POST /v3/kv/txn HTTP/1.1\r\nHost: x\r\n"
-                             b"Content-Length: %d\r\n\r\n" % len(body) + body, 3)
+    rawhttp.exchange(member.address, rawhttp.encode("POST", "/v3/kv/txn", [("Connection", "close")], body), 3)
 
 
 def varint(number):

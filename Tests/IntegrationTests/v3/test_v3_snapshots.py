@@ -183,7 +183,8 @@ def test_one_member_killed(cluster):
 @pytest.mark.long_except("etcd by ours")
 def test_replaced_one_by_one(old, new):
     """Every member is replaced by a member of the other program, and the cluster keeps its data."""
-    with harness.Cluster(3, [old] * 3) as cluster:
+    # With the check, each removal would wait until the last newcomer has been connected for five seconds.
+    with harness.Cluster(3, [old] * 3, flags=["--strict-reconfig-check=false"]) as cluster:
         on(cluster.members[0], v3_content.fill)
         keys = v3_content.values(agree(cluster))
         for number, member in enumerate(list(cluster.members)):

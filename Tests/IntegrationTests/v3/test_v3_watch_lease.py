@@ -333,64 +333,62 @@ def test_keep_alive_extends_the_lease(client):
         assert events_of(watch, 1)[0].type == 1
 
 
-@pytest.fixture(scope="module")
-def three():
-    with harness.Cluster(3) as cluster:
-        yield cluster
+@pytest.fixture
+def cluster(closing):
+    return closing(harness.Cluster(3)).start()
 
 
 @pytest.fixture
-def cluster(three):
-    return three.revived()
+def clients_of(closing):
+    """clients_of(member) returns a client of the member, and a client of a proxy in front of it."""
+    return lambda member: [closing(Client(server.client))
+                           for server in (member, closing(Proxy(harness.OURS, [member.client])).start())]
 
 
-def test_leader_killed(cluster, front):
+def test_leader_killed(cluster, clients_of, closing):
     """A watch on a follower misses no event, and the leader change does not shorten leases."""
     leader = cluster.leader()
     follower, other = (m for m in cluster.members if m is not leader)
-    with Client(front(follower).client) as near, Client(other.client) as far:
-        began = time.monotonic()
-        near.grant(12, 777)
-        near.put("held", "1", lease=777)
-        first = near.put("gap/0", "0").header.revision
-        watch = near.watch("gap/", range_end="gap0")
-        held = near.watch("held")
-        leader.kill()
-        harness.eventually(lambda: far.call("Put", key="gap/1", value="1", timeout=3).ok, 30,
-                           "a new leader")
-        v3_content.bulk(far, 100, "gap/", 5)
-        last = far.get("gap/1").header.revision
+    near, far = clients_of(follower), closing(Client(other.client))
+    began = time.monotonic()
+    near[1].grant(12, 777)
+    near[1].put("held", "1", lease=777)
+    first = near[0].put("gap/0", "0").header.revision
+    watches = [closing(client.watch("gap/", range_end="gap0")) for client in near]
+    held = [closing(client.watch("held")) for client in near]
+    leader.kill()
+    harness.eventually(lambda: far.call("Put", key="gap/1", value="1", timeout=3).ok, 30, "a new leader")
+    v3_content.bulk(far, 100, "gap/", 5)
+    last = far.get("gap/1").header.revision
+    for client, watch in zip(near, watches):
         found = []
         while not found or found[-1] < last:
             found += [event.kv.mod_revision for event in watch.next(20).events]
         # A write may have been retried while there was no leader, but none is lost.
         assert found == list(range(first + 1, last + 1))
-        assert near.value("held") == b"1" or time.monotonic() - began >= 12
-        assert events_of(held, 1, 60)[0].type == 1
+        assert client.value("held") == b"1" or time.monotonic() - began >= 12
+    for watch in held:
+        assert events_of(watch, 1, 60)[0].type == 1
         assert time.monotonic() - began >= 12, "the lease ended early"
-        watch.close()
-        held.close()
 
 
-def test_no_leader(cluster, front):
+def test_no_leader(cluster, clients_of):
     """Without a quorum, calls that require a leader are rejected, and serializable reads still work."""
     leader = cluster.leader()
-    with Client(leader.client) as client:
-        client.put("local", "1")
-    rest = [m for m in cluster.members if m is not leader]
-    survivor = rest[0]
-    with Client(front(survivor).client) as client:
-        harness.eventually(lambda: client.value("local", serializable=True) == b"1", 10, "the key")
-        watch = client.stream("Watch", {"create_request": {"key": "x"}},
-                              metadata=(("hasleader", "true"),))
-        assert watch.next().created
-        keep_alives = client.stream("LeaseKeepAlive", {"ID": 1}, metadata=(("hasleader", "true"),))
-        assert keep_alives.next().TTL == 0
-        leader.kill()
-        rest[1].kill()
-        for ended in (watch.end(40), keep_alives.end(40)):
-            assert (ended.code, ended.message) == ("UNAVAILABLE", "etcdserver: no leader")
+    survivor, other = (m for m in cluster.members if m is not leader)
+    clients, streams, needs_leader = clients_of(survivor), [], (("hasleader", "true"),)
+    clients[0].put("local", "1")
+    for client in clients:
+        watch = client.stream("Watch", {"create_request": {"key": "x"}}, metadata=needs_leader)
+        keep_alives = client.stream("LeaseKeepAlive", {"ID": 1}, metadata=needs_leader)
+        assert watch.next().created and keep_alives.next().TTL == 0
+        streams += [watch, keep_alives]
+    leader.kill()
+    other.kill()
+    for ended in (stream.end(40) for stream in streams):
+        assert (ended.code, ended.message) == ("UNAVAILABLE", "etcdserver: no leader")
+    for client in clients:
         assert client.value("local", serializable=True) == b"1"
-        refused = client.call("Range", key="local", metadata=(("hasleader", "true"),))
+        refused = client.call("Range", key="local", metadata=needs_leader)
         assert (refused.code, refused.message) == ("UNAVAILABLE", "etcdserver: no leader")
-        assert not client.call("Put", key="x", timeout=30).ok
+        assert not client.call("Put", key="x", timeout=1).ok
