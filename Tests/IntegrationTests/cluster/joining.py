@@ -7,6 +7,9 @@ import pytest
 import harness
 from recovery import assert_recovered
 
+# Allows a change of the membership before the members have been connected for five seconds.
+NOT_STRICT = "--strict-reconfig-check=false"
+
 
 class Joins:
     """The flags of a member that knows nothing but client URLs of the cluster."""

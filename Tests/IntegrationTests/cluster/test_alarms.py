@@ -6,24 +6,17 @@ import pathlib
 import pytest
 
 import harness
+from corruption import restore
+from joining import NOT_STRICT
 from recovery import assert_recovered
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does otherwise")
 
-QUOTA = ["--quota-backend-bytes", str(4 << 20)]
-
 
 def alarms(member):
     with Client(member.client) as client:
         return [f"{alarm.memberID:x}" for alarm in done(client.call("Alarm")).alarms]
-
-
-def fill(member):
-    with Client(member.client) as client:
-        for _ in range(10):
-            client.call("Put", key="filler", value=b"x" * 1_000_000)
-    harness.eventually(lambda: alarms(member) == [member.id()], 20, "the alarm")
 
 
 def lead(cluster, member):
@@ -34,34 +27,25 @@ def lead(cluster, member):
     harness.eventually(moved, 30, f"{member.name} as leader")
 
 
-def expect_end_of_alarm(members):
-    harness.eventually(lambda: not any(map(alarms, members)), 60, "the end of the alarm")
-    assert_recovered(members, {"filler": "x" * 1_000_000})
-
-
-def test_no_space_ends_after_a_restore(start, closing, tmp_path):
-    full = start(flags=QUOTA)
-    fill(full)
-    restored = closing(harness.Member("other"))
-    backup = str(tmp_path / "backup.db")
-    harness.run([harness.OURS, "snapshot", "save", backup, "--endpoints", full.client], check=True)
-    harness.run([harness.OURS, "snapshot", "restore", backup, "--data-dir", restored.data_dir,
-                 "--name", restored.name, "--initial-cluster", restored.initial_cluster,
-                 "--initial-advertise-peer-urls", restored.peer], check=True)
-    restored.start()
-    assert alarms(restored) == [full.id()]
-    expect_end_of_alarm([restored])
-
-
-def test_no_space_ends_after_the_removal_of_its_member(closing):
-    cluster = closing(harness.Cluster(3))
-    small, other, _ = cluster.members
-    small.flags += QUOTA
+def test_no_space_ends_without_its_member(closing, tmp_path):
+    """The member is removed from its cluster, and is no member of a cluster that is restored from its backup."""
+    cluster = closing(harness.Cluster(3, flags=[NOT_STRICT]))
+    small, *others = cluster.members
+    small.flags.append(f"--quota-backend-bytes={4 << 20}")
     cluster.start()
-    fill(small)
-    lead(cluster, other)
+    with Client(small.client) as client:
+        for _ in range(10):
+            client.call("Put", key="filler", value=b"x" * 1_000_000)
+    harness.eventually(lambda: alarms(small) == [small.id()], 20, "the alarm")
+    restored, backup = closing(harness.Member("restored")), str(tmp_path / "backup.db")
+    harness.run([harness.OURS, "snapshot", "save", backup, "--endpoints", small.client], check=True)
+    restore(restored, backup)
+    assert alarms(restored.start()) == [small.id()]
+    lead(cluster, others[0])
     assert cluster.remove(small).status == 204
-    expect_end_of_alarm(cluster.members[1:])
+    for members in ([restored], others):
+        harness.eventually(lambda: not any(map(alarms, members)), 60, "the end of the alarm")
+        assert_recovered(members, {"filler": "x" * 1_000_000})
 
 
 def test_majority_names_a_corrupted_leader(closing):

@@ -159,6 +159,7 @@ def test_lost_v2_keys():
         end = time.monotonic() + 5
         while time.monotonic() < end:
             assert not has_copy()
+            time.sleep(0.02)
         down.start()
         harness.eventually(has_copy, 40, "a current copy")
         assert set(statuses) == {200}

@@ -1,13 +1,12 @@
 """A copy of a member's data directory or settings, started elsewhere, changes nothing in the cluster."""
 
 import re
-import shutil
 
 import pytest
 
 import harness
-from corruption import FilledCluster, fill
-from joining import isolated
+from corruption import FilledCluster, copy_data, fill
+from joining import NOT_STRICT, isolated
 from recovery import assert_recovered
 from v3_reference import ETCD35, HAVE35, WHY35
 
@@ -18,7 +17,7 @@ WAITS = "the cluster expects this member at another address"
 
 @pytest.fixture
 def three():
-    with FilledCluster(3) as cluster:
+    with FilledCluster(3, flags=[NOT_STRICT]) as cluster:
         yield cluster
 
 
@@ -29,7 +28,7 @@ def copy_of(closing):
         copy = closing(harness.Member(name, flags=flags))
         if member.alive():
             member.pause()
-        shutil.copytree(member.data_dir, copy.data_dir)
+        copy_data(member, copy.data_dir)
         if member.alive():
             member.resume()
         return copy

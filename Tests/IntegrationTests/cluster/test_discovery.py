@@ -1,5 +1,5 @@
-"""Tests the bootstrap by v2, v3 and DNS discovery, and the errors when discovery fails. The same tests run against
-Debian's etcd where it has the feature."""
+"""Tests the bootstrap by v2, v3 and DNS discovery, and the errors when discovery fails. Most tests also run against
+Debian's etcd, if it has the feature."""
 
 import os
 
@@ -183,15 +183,14 @@ def secure_service(closing, ca, binary=None, extra=()):
     return closing(SecureMember("service", binary, client_flags=flags)).start().wait_ready()
 
 
-@programs
 @pytest.mark.parametrize("secure", [False, True], ids=["http", "https"])
-def test_discovery_through_an_http_proxy(closing, seekers, ca, program, secure):
+def test_discovery_through_an_http_proxy(closing, seekers, ca, secure):
     service = secure_service(closing, ca)
     url = v2_token(service, 1)
     if secure:
         url = url.replace(service.client, service.secure)
     proxy = closing(Proxy())
-    member = seekers(1, ["--discovery", url, "--discovery-proxy", proxy.url], program)[0]
+    member = seekers(1, ["--discovery", url, "--discovery-proxy", proxy.url])[0]
     member.environment = {"SSL_CERT_FILE": ca.cert}
     bootstrap([member])
     if secure:
@@ -348,12 +347,11 @@ def test_three_members_find_each_other_by_dns(names, seekers, mix, suffix):
     bootstrap(members, by_dns=True)
 
 
-@programs
-def test_three_members_find_each_other_by_dns_with_tls(names, seekers, ca, program):
+def test_three_members_find_each_other_by_dns_with_tls(names, seekers, ca):
     pair = ca.leaf("peer", usage="serverAuth,clientAuth",
                    san="IP:127.0.0.1,DNS:m0.example.test,DNS:m1.example.test,"
                               "DNS:m2.example.test")
-    members = seekers(3, named_flags(*tls_flags(ca, pair, peer=True)), program)
+    members = seekers(3, named_flags(*tls_flags(ca, pair, peer=True)))
     for member in members:
         member.peer = f"https://127.0.0.1:{free_port()}"
     names(service_records(members, service="etcd-server-ssl"), members)

@@ -10,8 +10,9 @@ import examples
 import harness
 import releases
 import v3_content
+from joining import NOT_STRICT
 from recovery import assert_recovered
-from releases import ETCD33, GO, OURS, RAISED
+from releases import ETCD33, GO, OURS, RAISED, reaches
 from v3_client import Client, done, prefix_end
 
 WRITES = int(os.environ.get("ETCD_SWAP_WRITES", "300"))
@@ -42,11 +43,6 @@ def swap(member, release):
 
 def versions(member):
     return member.request("GET", "/version").json()
-
-
-def reaches(members, version):
-    harness.eventually(lambda: {member.cluster_version() for member in members} == {f"{version}.0"},
-                       30, f"cluster version {version}")
 
 
 def created(release, size, closing, flags=()):
@@ -175,7 +171,7 @@ def test_held_version_is_reported_and_can_be_raised(release, closing):
 @of(ETCD33, ETCD34)
 def test_requests_of_later_releases(release, closing):
     """No entry of the Raft log may crash the old release, or give a user an empty password."""
-    theirs, ours = created(release, 2, closing).members
+    theirs, ours = created(release, 2, closing, [NOT_STRICT]).members
     swap(ours, PROGRAM)
     with Client(ours.client) as client, Client(theirs.client) as old:
         assert client.call("AuthStatus").ok
@@ -340,8 +336,7 @@ def joining(cluster, member, *flags):
 @pytest.mark.long_except("ours-3.4")
 def test_replace(release, swapped, closing):
     """Without learners and without the strict check, nothing else would remove the lost member."""
-    cluster = running(release, PROGRAM if swapped else release, 3, closing,
-                      ["--strict-reconfig-check=false"])
+    cluster = running(release, PROGRAM if swapped else release, 3, closing, [NOT_STRICT])
     lost = cluster.leader()
     lost.kill()
     late = joining(cluster, closing(harness.Member("late")), "--replace", lost.name).wait_ready()

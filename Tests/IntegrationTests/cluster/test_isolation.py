@@ -161,12 +161,9 @@ def test_keep_alives_for_a_stalled_leader(closing):
     assert count <= 16 + 8
 
 
-def test_silent_connection_to_the_peer_port(start):
-    with socket.create_connection(harness.address_of(start().peer), 10 * harness.SLOWNESS) as silent:
-        assert silent.recv(1) == b""
-
-
-def test_rejoin_beside_silent_connections(closing):
+def test_rejoin_beside_silent_connections(closing, start):
+    # A member that is not flooded closes a silent connection, too.
+    single = closing(socket.create_connection(harness.address_of(start().peer), 10 * harness.SLOWNESS))
     cluster = closing(harness.Cluster(2))
     flooded, restarted = cluster.members
     flooded.wrapper = ["prlimit", "--nofile=512"]
@@ -180,3 +177,4 @@ def test_rejoin_beside_silent_connections(closing):
     assert rawhttp.request(address, "GET", "/version", timeout=10 * harness.SLOWNESS).status == 200
     restarted.start()
     assert_recovered(cluster.members, keys)
+    assert single.recv(1) == b""

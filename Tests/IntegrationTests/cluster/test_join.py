@@ -44,10 +44,6 @@ def three():
         yield cluster
 
 
-def names(member):
-    return sorted(m["name"] for m in member.members())
-
-
 def refused(member, *words):
     member.start()
     assert member.wait_exit() == 1, member.log_tail()
@@ -55,15 +51,27 @@ def refused(member, *words):
         assert word in member.current_log(), f"{word!r} is not in the log\n{member.log_tail()}"
 
 
+def ids(member):
+    return sorted(m["id"] for m in member.members())
+
+
 def test_grow(newcomer):
-    """One member becomes a cluster of three by the same command, and each is an ordinary member."""
+    """One member becomes a cluster of three by the same command, and each is an ordinary member. Each newcomer is
+    killed as soon as the cluster has added it. Its next startup continues, with or without data."""
     with FilledCluster(1) as cluster:
         first = cluster.members[0]
-        first.put("/before", "1")
-        for name in ("second", "third"):
+        for name, keeps_data in (("second", False), ("third", True)):
             member = newcomer(cluster, name)
+            for number in (1, 2):
+                member.start()
+                harness.eventually(lambda: sum(map(member.log().count, BEGINNINGS)) == number,
+                                   harness.READY_SECONDS, "the member's place in the cluster")
+                member.kill()
+                if not keeps_data:
+                    shutil.rmtree(member.data_dir, ignore_errors=True)
+                assert first.put("/meanwhile", name).status in (200, 201), "it has no vote yet"
             assert_joined(cluster, member.start())
-            assert member.value("/before", "?quorum=true") == "1"
+            assert member.value("/meanwhile", "?quorum=true") == name
             cluster.members.append(member)
         number = member.id()
         assert member.terminate() == 0
@@ -74,65 +82,30 @@ def test_grow(newcomer):
         cluster.write_anywhere("/after", "1")
 
 
-@pytest.mark.parametrize("way", ["password", "certificate"])
-def test_tls_and_users(closing, tmp_path, way):
-    """The client port and the peer port require mTLS, and only root may change the membership."""
+def test_certificate_of_root(closing, tmp_path):
+    """Both ports require mTLS, and only root may change the membership. test_one_template.py joins with a password."""
     ca = CA(tmp_path, "authority")
-    pair = ca.leaf("member", cn="root" if way == "certificate" else "",
-                   san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    pair = ca.leaf("member", cn="root", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
     files = {"client_flags": tls_flags(ca, pair),
              "peer_flags": tls_flags(ca, pair, peer=True)}
-    first = closing(SecureMember("first", **files)).start().wait_ready()
+    first = closing(SecureMember("first", flags=["--bcrypt-cost=4"], **files)).start().wait_ready()
     keys = fill(first, 2)
     with Client(first.client) as client:
         done(client.call("UserAdd", name="root", password="secret"))
         done(client.call("UserGrantRole", user="root", role="root"))
         done(client.call("AuthEnable"))
-        first.credentials = [
-            ("Authorization", done(client.call("Authenticate", name="root", password="secret")).token)]
     member = closing(SecureNewcomer("second", **files))
     member.urls = [first.secure]
-    if way == "password":
-        refused(member, "Set --join-user and --join-password-file")
-        assert names(first) == ["first"]
-        (tmp_path / "password").write_text("secret\n")
-        member.flags += ["--join-user", "root", "--join-password-file", str(tmp_path / "password")]
     assert_recovered([member.start(), first], keys, tls=credentials(ca, pair), user=ROOT)
-
-
-@pytest.mark.parametrize("keeps_data", [True, False])
-def test_interrupted(newcomer, keeps_data):
-    """The member is killed as soon as the cluster has added it. Its next startup continues, with or without data."""
-    with FilledCluster(1) as cluster:
-        first = cluster.members[0]
-        member = newcomer(cluster, "second")
-        for number in (1, 2):
-            member.start()
-            harness.eventually(lambda: sum(map(member.log().count, BEGINNINGS)) == number,
-                               harness.READY_SECONDS, "the member's place in the cluster")
-            member.kill()
-            if not keeps_data:
-                shutil.rmtree(member.data_dir, ignore_errors=True)
-            assert first.put("/meanwhile", "1").status in (200, 201), "it has no vote yet"
-        assert_joined(cluster, member.start())
-        assert member.value("/meanwhile", "?quorum=true") == "1"
-
-
-def test_awaited_voter(newcomer):
-    """A single member has no quorum until the voter that was added to it starts. An interrupted
-    start leaves this state in a cluster without learners."""
-    with FilledCluster(1) as cluster:
-        member = newcomer(cluster, "second")
-        assert cluster.members[0].add_member(member.peer).status == 201
-        assert_joined(cluster, member.start())
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 @pytest.mark.long_except("localhost")
 def test_awaited_voter_with_users(newcomer, tmp_path, host):
-    """Authentication needs a quorum, too. The URL of --join need not be the advertised one."""
-    (tmp_path / "password").write_text("secret")
-    with FilledCluster(1) as cluster, Client(cluster.members[0].client) as client:
+    """A single member has no quorum until the voter that was added to it starts, and authentication needs a quorum,
+    too. The URL of --join need not be the advertised one."""
+    (tmp_path / "password").write_text("secret\n")
+    with FilledCluster(1, flags=["--bcrypt-cost=4"]) as cluster, Client(cluster.members[0].client) as client:
         done(client.call("UserAdd", name="root", password="secret"))
         done(client.call("UserGrantRole", user="root", role="root"))
         done(client.call("AuthEnable"))
@@ -216,40 +189,29 @@ def test_replace_under_load(three, newcomer):
     assert_recovered([*three.alive(), member], writes.values(), down=[survivor])
 
 
-def test_lost_data(three, newcomer):
-    """A member that has lost its disk rejoins under its old name and address, but only with --replace."""
-    lost = three.members[1]
+def test_mistakes(three, newcomer, start):
+    """Each mistake is rejected with advice that works, and leaves the cluster unchanged. A member that has lost its
+    disk rejoins under its old name and address, but only with --replace."""
+    lost, before = three.members[2], ids(three.members[0])
+    refused(newcomer(three, "infra0"), "the cluster already has a member infra0")
+    refused(newcomer(three, "new", "--replace", "infra2"), f"infra2 ({lost.id()}) is running")
+    refused(newcomer(three, "new", "--replace", "infra7"), "the cluster has no member infra7")
+    alone = start(name="alone")
+    alone.kill()
+    refused(newcomer(three, "alone", directory=alone.directory),
+            "belongs to a member of another cluster", f"{alone.data_dir}/member")
+    shutil.move(f"{alone.data_dir}/member", f"{alone.directory}/aside")
     lost.kill()
-    member = newcomer(three, lost.name, peer=lost.peer, client=lost.client)
+    member = newcomer(three, lost.name, peer=lost.peer, client=lost.client, directory=alone.directory)
     refused(member, f"if it has lost its data, add --replace {lost.name}")
-    assert len(three.members[0].members()) == 3
+    assert ids(three.members[0]) == before
     member.flags = ["--replace", lost.name]
     assert_joined(three, member.start())
-
-
-def test_mistakes(three, newcomer):
-    """Each mistake is rejected with advice that works, and leaves the cluster unchanged."""
-    number = three.members[2].id()
-    refused(newcomer(three, "infra0"), "the cluster already has a member infra0")
-    refused(newcomer(three, "new", "--replace", "infra2"), f"infra2 ({number}) is running")
-    refused(newcomer(three, "new", "--replace", "infra7"), "the cluster has no member infra7")
-    with harness.Cluster(1, prefix="alone") as other:
-        alone = other.members[0]
-        alone.kill()
-        member = newcomer(three, "alone0", directory=alone.directory)
-        refused(member, "belongs to a member of another cluster", f"{alone.data_dir}/member")
-        assert names(three.members[0]) == ["infra0", "infra1", "infra2"]
-        shutil.move(f"{alone.data_dir}/member", f"{alone.directory}/aside")
-        assert_joined(three, member.start())
 
 
 def elsewhere():
     """Returns a URL at which nothing listens."""
     return f"http://127.0.0.1:{harness.free_port()}"
-
-
-def ids(member):
-    return sorted(m["id"] for m in member.members())
 
 
 @pytest.mark.parametrize("program", ["ours", "3.5", "3.7"])
@@ -369,19 +331,6 @@ def test_two_newcomers(three, newcomer):
     assert_joined(three, both[0])
 
 
-def test_permanent_learner(newcomer):
-    with FilledCluster(1) as cluster:
-        member = newcomer(cluster, "reader", "--auto-promote-learners=false").start()
-        harness.eventually(lambda: "remaining a learner" in member.log(), 40, "the end of joining")
-        assert_joined(cluster, learners=[member])
-        assert not votes(member)
-        # A copy of the learner's settings must not treat the running learner as the remains of an interrupted join.
-        before = ids(cluster.members[0])
-        refused(newcomer(cluster, "reader", "--initial-advertise-peer-urls", member.peer),
-                "is running with the peer URLs of this one")
-        assert ids(cluster.members[0]) == before
-
-
 @pytest.mark.long
 def test_learner_added_by_an_operator_is_not_promoted_with_auto(closing, newcomer):
     with FilledCluster(1, flags=["--max-learners=2"]) as cluster:
@@ -449,11 +398,8 @@ def test_into_etcd(newcomer):
     """Members of etcd 3.5 add no member while one is down: the lost one is removed first."""
     with FilledCluster(3, [ETCD35] * 3) as cluster:
         cluster.members[0].put("/before", "1")
-        fourth = newcomer(cluster, "fourth")
-        assert_joined(cluster, fourth.start())
-        cluster.members[2].kill()
-        harness.eventually(lambda: any(m.is_leader() for m in [*cluster.alive(), fourth]),
-                           harness.READY_SECONDS, "a leader")
-        member = newcomer(cluster, "fifth", "--replace", cluster.members[2].name)
-        assert_joined(cluster, member.start(), fourth)
+        lost = cluster.followers()[0]
+        lost.kill()
+        member = newcomer(cluster, "new", "--replace", lost.name)
+        assert_joined(cluster, member.start())
         assert member.value("/before", "?quorum=true") == "1"

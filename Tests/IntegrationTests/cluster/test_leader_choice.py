@@ -3,13 +3,13 @@
 import contextlib
 import itertools
 import time
-import os
 
 import pytest
 
 import harness
 import v3_reference
 from harness import eventually
+from joining import NOT_STRICT
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no priorities, and no such transfer")
@@ -26,30 +26,21 @@ def move_leader(cluster, target):
     eventually(attempt, PATIENCE, f"{target.name} leads")
 
 
-def test_preferred_member_becomes_leader():
-    with contextlib.closing(harness.Cluster(flags=QUICK)) as cluster:
-        avoided, _, preferred = cluster.members
-        avoided.flags += ["--leader-priority", "-5"]
-        preferred.flags += ["--leader-priority=5"]
-        cluster.start()
-        move_leader(cluster, avoided)
-        eventually(preferred.is_leader, PATIENCE, "the preferred member leads")
-
-
-@pytest.mark.skipif(not os.access(harness.REFERENCE, os.X_OK), reason="needs etcd")
-def test_preferred_member_becomes_leader_beside_etcd():
-    programs = [harness.REFERENCE, harness.REFERENCE, harness.OURS]
-    with contextlib.closing(harness.Cluster(binaries=programs, flags=QUICK)) as cluster:
-        preferred = cluster.members[2]
-        preferred.flags += ["--leader-priority=1"]
-        cluster.start()
-        move_leader(cluster, cluster.members[0])
-        eventually(preferred.is_leader, PATIENCE, "the preferred member leads")
+def test_preferred_member_becomes_leader(closing, reference):
+    """The leader runs our program in one cluster, and etcd in the other."""
+    ours, mixed = (closing(harness.Cluster(binaries=[peers, peers, harness.OURS], flags=QUICK))
+                   for peers in (harness.OURS, reference))
+    ours.members[0].flags += ["--leader-priority", "-5"]
+    for cluster, priority in ((ours, 5), (mixed, 1)):
+        cluster.members[2].flags.append(f"--leader-priority={priority}")
+        move_leader(cluster.start(), cluster.members[0])
+    for cluster in (ours, mixed):
+        eventually(cluster.members[2].is_leader, PATIENCE, "the preferred member leads")
 
 
 @pytest.mark.parametrize("through", ["leader", "follower"])
 def test_leader_hands_over_before_its_removal(through, closing):
-    with harness.Cluster(flags=["--strict-reconfig-check=false"]) as cluster:
+    with harness.Cluster(flags=[NOT_STRICT]) as cluster:
         leader, followers = cluster.leader(), cluster.followers()
         client = closing(Client(followers[1].client))
         assert cluster.remove(leader, through=leader if through == "leader" else followers[0]).status == 204
@@ -79,7 +70,7 @@ def test_lease_ends_although_leaders_keep_changing(closing):
 
 def test_end_of_the_leader_restarts_the_ttl(closing):
     """A client that knows only the leader cannot send keep-alives until that member is back."""
-    with harness.Cluster(flags=["--strict-reconfig-check=false"]) as cluster:
+    with harness.Cluster(flags=[NOT_STRICT]) as cluster:
         lease = closing(Client(cluster.members[0].client)).grant(600).ID
         for end in (harness.Member.terminate, harness.Member.kill, cluster.remove):
             cluster.revived()

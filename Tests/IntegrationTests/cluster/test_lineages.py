@@ -12,6 +12,7 @@ import rawhttp
 import releases
 from corruption import (KEEPS_FILES, LOST_QUORUM, SECONDS, fill, has_moved_files, last_entry, put, read, restore,
                         roll_back, save, wait_for_log)
+from joining import NOT_STRICT
 from recovery import assert_recovered
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no lineages")
@@ -162,7 +163,7 @@ def test_empty_cluster_of_etcd_is_ahead(closing, reference, was_replaced):
 def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, peers):
     """The member's --initial-cluster lists only itself, so it bootstraps its cluster again. etcd panics here."""
     program = reference if peers == "etcd" else harness.OURS
-    cluster = closing(harness.Cluster(binaries=[program])).start()
+    cluster = closing(harness.Cluster(binaries=[program], flags=[NOT_STRICT])).start()
     first = cluster.members[0]
     others = [cluster.add(name, program) for name in ("second", "third")]
     keys = fill(first, 5)

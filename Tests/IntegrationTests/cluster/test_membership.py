@@ -1,5 +1,6 @@
 """Changing the set of members at run time: add, update, remove, and the refusals."""
 
+import concurrent.futures
 import os
 import pathlib
 import shutil
@@ -9,6 +10,7 @@ import pytest
 import documents
 import harness
 from corruption import FilledCluster
+from joining import NOT_STRICT
 from recovery import assert_recovered
 from v3_client import Client
 
@@ -18,7 +20,7 @@ REMOVED = 0 if harness.TESTING_REFERENCE else 3
 
 @pytest.fixture
 def three():
-    with FilledCluster(3) as cluster:
+    with FilledCluster(3, flags=[NOT_STRICT]) as cluster:
         yield cluster
 
 
@@ -92,47 +94,48 @@ def test_update_peer_url(three):
     harness.eventually(lambda: moving.value("/moved") == "1", 10, "replication to the new place")
 
 
-def changes(binary):
+def changes(cluster):
     """Runs valid and invalid membership changes, and returns the responses without IDs."""
     lines = []
-    with harness.Cluster(3, [binary] * 3, flags=["--cors", "*"]) as cluster:
-        first = cluster.members[0]
-        urls = [f"http://127.0.0.1:{harness.free_port()}" for _ in range(3)]
+    first = cluster.members[0]
+    urls = [f"http://127.0.0.1:{harness.free_port()}" for _ in range(3)]
 
-        def tidy(text):
-            for number, url in enumerate(urls):
-                text = text.replace(url, f"NEW{number}")
-            for member in cluster.members:
-                text = text.replace(member.peer, member.name)
-            return harness.HEX_ID.sub("ID", text)
+    def tidy(text):
+        for number, url in enumerate(urls):
+            text = text.replace(url, f"NEW{number}")
+        for member in cluster.members:
+            text = text.replace(member.peer, member.name)
+        return harness.HEX_ID.sub("ID", text)
 
-        def send(method, path, expects_500=False, **arguments):
-            # The first change waits for a healthy cluster. On a busy machine, etcd also responds
-            # with 500 to a change that follows another one closely.
-            def attempt():
-                return first.request(method, path, **arguments)
-            answer = attempt() if expects_500 else harness.settled(attempt)
-            kept = [(name, value) for name, value in answer.headers
-                    if name not in ("Date", "X-Etcd-Cluster-Id", "Content-Length")]
-            lines.append((method, answer.status_line, kept, tidy(answer.body.decode())))
-            return answer
+    def send(method, path, expects_500=False, **arguments):
+        # The first change waits for a healthy cluster. On a busy machine, etcd also responds
+        # with 500 to a change that follows another one closely.
+        def attempt():
+            return first.request(method, path, **arguments)
+        answer = attempt() if expects_500 else harness.settled(attempt)
+        kept = [(name, value) for name, value in answer.headers
+                if name not in ("Date", "X-Etcd-Cluster-Id", "Content-Length")]
+        lines.append((method, answer.status_line, kept, tidy(answer.body.decode())))
+        return answer
 
-        added = send("POST", "/v2/members", json_body=body([urls[0], urls[1]])).json()["id"]
-        send("PUT", f"/v2/members/{added}", json_body=body([urls[2]]))
-        send("PUT", f"/v2/members/{added}", json_body=body([cluster.members[1].peer]))
-        send("PUT", f"/v2/members/{added}", json_body=body(["nonsense"]))
-        send("DELETE", f"/v2/members/{added}")
-        send("DELETE", f"/v2/members/{added}")
-        send("PUT", f"/v2/members/{added}", expects_500=True, json_body=body([urls[0]]))
-        send("POST", "/v2/members", json_body=body([cluster.members[1].peer]))
-        send("POST", "/v2/members", json_body=body([urls[0], cluster.members[2].peer]))
-        send("DELETE", "/v2/members/123456789abcdef0")
-        lines.append(sorted(m["name"] for m in first.members()))
+    added = send("POST", "/v2/members", json_body=body([urls[0], urls[1]])).json()["id"]
+    send("PUT", f"/v2/members/{added}", json_body=body([urls[2]]))
+    send("PUT", f"/v2/members/{added}", json_body=body([cluster.members[1].peer]))
+    send("PUT", f"/v2/members/{added}", json_body=body(["nonsense"]))
+    send("DELETE", f"/v2/members/{added}")
+    send("DELETE", f"/v2/members/{added}")
+    send("PUT", f"/v2/members/{added}", expects_500=True, json_body=body([urls[0]]))
+    send("POST", "/v2/members", json_body=body([cluster.members[1].peer]))
+    send("POST", "/v2/members", json_body=body([urls[0], cluster.members[2].peer]))
+    send("DELETE", "/v2/members/123456789abcdef0")
+    lines.append(sorted(m["name"] for m in first.members()))
     return lines
 
 
-def test_same_responses_as_the_reference(reference):
-    theirs, ours = changes(reference), changes(harness.OURS)
+def test_same_responses_as_the_reference(reference, closing):
+    clusters = [closing(harness.Cluster(3, [binary] * 3, flags=["--cors", "*"])).start()
+                for binary in (reference, harness.OURS)]
+    theirs, ours = map(changes, clusters)
     assert ours == theirs
     statuses = [line[1].split()[1] for line in ours[:-1]]
     assert statuses == ["201", "204", "409", "400", "204", "410", "500", "409", "409", "404"]
@@ -197,11 +200,12 @@ def test_lost_quorum(three):
     for member in three.members[1:]:
         member.kill()
     assert survivor.value("/kept") == "1"
-    answer = survivor.request("PUT", "/v2/keys/kept", form={"value": "2"}, timeout=20)
-    assert answer.status == 500 and answer.json()["errorCode"] == 300
-    assert answer.json()["message"] == "Raft Internal Error"
-    answer = survivor.request("GET", "/v2/keys/kept?quorum=true", timeout=20)
-    assert answer.status == 500 and answer.json()["errorCode"] == 300
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        write = pool.submit(survivor.request, "PUT", "/v2/keys/kept", form={"value": "2"}, timeout=20)
+        read = survivor.request("GET", "/v2/keys/kept?quorum=true", timeout=20)
+    for answer in (write.result(), read):
+        assert answer.status == 500 and answer.json()["errorCode"] == 300
+        assert answer.json()["message"] == "Raft Internal Error"
     answer = survivor.request("GET", "/v2/members/leader")
     assert answer.status == 503 and answer.json() == {"message": "During election"}
     assert survivor.request("GET", "/health", timeout=20).status == 503

@@ -9,6 +9,7 @@ import pytest
 
 import harness
 import rawhttp
+from joining import NOT_STRICT
 from named_members import Pod, Zone
 from recovery import assert_recovered
 from tls_certs import CA
@@ -127,35 +128,30 @@ def test_whole_life(closing, tmp_path):
 
 
 def test_two_volumes_missing(three):
-    """The two empty members must not bootstrap, whether the third member is down or runs without a quorum."""
-    survivor, unmounted, deleted = bootstrap(three)
+    """The two empty members must not bootstrap, whether the third member is down or runs without a quorum. One volume
+    returns in time. The other returns after its member has replaced itself, and so has a removed ID."""
+    survivor, early, late = bootstrap(three)
+
+    def mount(member):
+        wipe(member)
+        os.rename(f"{member.directory}/volume", member.data_dir)
     for member in three:
         member.kill()
-    os.rename(unmounted.data_dir, f"{unmounted.directory}/volume")
-    wipe(deleted)
-    for member in (unmounted, deleted):
+    for member in (early, late):
+        os.rename(member.data_dir, f"{member.directory}/volume")
         logs(member, "only when all of them run without data")
-    logs(deleted, "cannot join yet", survivor.start)
-    assert not has_wal(unmounted) and not has_wal(deleted)
-    wipe(unmounted)
-    os.rename(f"{unmounted.directory}/volume", unmounted.data_dir)
+    logs(late, "cannot join yet", survivor.start)
+    assert not has_wal(early) and not has_wal(late)
+    mount(early)
     serve(three, ["kept"])
-
-
-def test_volume_that_returns(three):
-    """The member has replaced itself meanwhile, so the volume has a removed ID."""
-    member = bootstrap(three)[0]
-    member.kill()
-    os.rename(member.data_dir, f"{member.directory}/volume")
-    serve(three, ["kept"])
-    call(member, "Put", key="meanwhile")
-    wipe(member)
-    os.rename(f"{member.directory}/volume", member.data_dir)
+    call(late, "Put", key="meanwhile")
+    mount(late)
     serve(three, ["kept", "meanwhile"])
 
 
 def test_id_that_may_have_voted(three, closing):
     """One member lists an ID as never started. That is no proof, because this member may have missed the startup."""
+    three[0].flags.append(NOT_STRICT)
     witness, *others = bootstrap(three)
     added = closing(harness.Member("added"))
     call(witness, "MemberAdd", peerURLs=[added.peer])

@@ -2,12 +2,12 @@
 keep that write. Set ETCD_SWIFT_RECOVERY_ROUNDS=50 for a thorough run."""
 
 import os
-import shutil
 
 import pytest
 
 import harness
 import v3_reference
+from corruption import copy_data
 from recovery import assert_recovered
 from v3_client import Client, done
 from v3_reference import ETCD35, ETCDCTL34
@@ -28,7 +28,7 @@ def copied(member):
     """Returns a new, stopped member with a copy of this stopped member's data directory."""
     copy = harness.Member(member.name, client=member.client, peer=member.peer, flags=member.flags)
     copy.initial_cluster = member.initial_cluster
-    shutil.copytree(member.data_dir, copy.data_dir)
+    copy_data(member, copy.data_dir)
     return copy
 
 

@@ -8,8 +8,9 @@ import examples
 import harness
 import releases
 import v3_content
+from joining import NOT_STRICT
 from recovery import assert_recovered
-from releases import GO, OURS, RAISED, Writes, agree
+from releases import GO, OURS, RAISED, Writes, agree, reaches
 from v3_client import Client
 
 # The error that each release logs when it starts on the data directory of a newer release.
@@ -74,7 +75,8 @@ def lead(cluster, member):
 @pytest.mark.long_except("3.5 to ours", "ours as 3.5 to 3.5", "ours to 3.5")
 def test_member(source, program):
     """A member of `program` joins two of `source`, leads, follows and restarts."""
-    with source.cluster(2) as cluster, Writes(cluster) as writes:
+    with source.cluster(2, [NOT_STRICT]) as cluster, Writes(cluster) as writes:
+        reaches(cluster.members, source.version)
         late = program.join(cluster, "late").start()
         if not served(late, error_of("member", source, program)):
             writes.progress()
@@ -160,8 +162,7 @@ def test_replaced_in_place(steps):
                     member.terminate()
                     program.run_by(member).start().wait_ready()
                     agree(cluster.members)
-                harness.eventually(lambda: {member.cluster_version() for member in cluster.members}
-                                   == {f"{program.version}.0"}, 30, f"version {program.version}")
+                reaches(cluster.members, program.version)
                 writes.progress()
                 print(f"{program}: {len(writes.acknowledged)} writes acknowledged, "
                       f"{len(writes.failures)} failed")

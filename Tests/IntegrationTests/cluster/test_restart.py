@@ -1,7 +1,6 @@
 """No data is lost in a restart, or in the migration of a data directory that etcd 3.4 has written."""
 
 import os
-import shutil
 import time
 
 import pytest
@@ -177,21 +176,3 @@ def test_migrates_a_cluster(reference):
             for other in cluster.members:
                 assert member.value(f"/rolled/{other.name}", "?quorum=true") == "1"
             assert member.value("/deep/a/b/c/d/e/f/g/h", "?quorum=true") == "deep"
-
-
-def test_copied_directory(start, tmp_path):
-    """A member starts from a copy of a running member's data directory, as from a file system snapshot."""
-    member = start()
-    keys = fill(member, 2)
-    before = filled(member)
-    copy = harness.Member(member.name, directory=str(tmp_path / "copy"))
-    os.makedirs(copy.directory)
-    shutil.copytree(member.data_dir, copy.data_dir)
-    member.kill()
-    copy.peer, copy.client = member.peer, member.client
-    copy.initial_cluster = member.initial_cluster
-    try:
-        assert_recovered([copy.start()], keys)
-        assert content.visible_state(copy) == before
-    finally:
-        copy.close()

@@ -68,10 +68,15 @@ def overwrite_wal_end(member, data, records=0):
         os.pwrite(file.fileno(), data, offsets[-1 - records])
 
 
+def copy_data(member, target):
+    """Copies the data directory, without writing the zeros that the WAL has preallocated."""
+    harness.run(["cp", "-a", "--sparse=always", member.data_dir, target], check=True)
+
+
 def save(member):
     """Copies the data directory, as the snapshot of a volume does."""
     member.pause()
-    shutil.copytree(member.data_dir, member.data_dir + ".old", ignore=shutil.ignore_patterns("*.tmp"))
+    copy_data(member, member.data_dir + ".old")
     member.resume()
 
 

@@ -56,8 +56,8 @@ class Release:
     def member(self, name):
         return self.run_by(harness.Member(name))
 
-    def cluster(self, size):
-        cluster = harness.Cluster(size)
+    def cluster(self, size, flags=()):
+        cluster = harness.Cluster(size, flags=flags)
         for member in cluster.members:
             self.run_by(member)
         return cluster
@@ -104,6 +104,11 @@ def save(member, path):
         assert part.ok, part
 
 
+def reaches(members, version):
+    harness.eventually(lambda: {member.cluster_version() for member in members} == {f"{version}.0"},
+                       30, f"cluster version {version}")
+
+
 def agree(members):
     """Compares the hash of all keys and revisions up to the newest one on every member, while
     writes continue; returns that revision."""
@@ -125,7 +130,8 @@ class Writes:
     """Writes through all running members of a cluster in turn, until it is closed. Every write has
     a key of its own."""
 
-    SECONDS = 4.0
+    # A write to a member that has just ended waits this long, and then counts as a failure.
+    SECONDS = 1.0
 
     def __init__(self, cluster):
         self.cluster = cluster
@@ -145,7 +151,7 @@ class Writes:
     def _run(self):
         for number in itertools.count():
             members = self.cluster.alive()
-            if self.stopping.is_set() or not members:
+            if self.stopping.wait(0.01) or not members:
                 return
             key = f"writes/{number:06}"
             with Client(members[number % len(members)].client) as client:
