@@ -2,7 +2,9 @@
 the end of every running member's log, tests that share servers run in one process, a quarter of the tests
 run our servers with many threads, long tests run only on request, and a skip needs a listed reason."""
 
+import collections
 import gc
+import math
 import os
 import random
 import re
@@ -22,7 +24,7 @@ pytest.register_assert_rewrite("auth_tools", "backup_tools", "package_tools")
 REPEATED_TIMEOUT_SECONDS = 60
 # One in this many tests runs with harness.MANY_THREADS.
 MANY_THREADS_SHARE = 4
-# Of the tests that are not long, one in this many runs `diagnose` on the clusters that have recovered.
+# Of the tests that are not long, one in this many runs `diagnose` on the first cluster that has recovered.
 DIAGNOSED_SHARE = 5
 
 
@@ -92,9 +94,12 @@ def pytest_pycollect_makeitem():
 def pytest_collection_modifyitems(config, items):
     if not markers_decide_on_long_tests(config):
         deselect_long_tests(config, items)
-    # The longest tests run first, so that no worker is left alone with them at the end.
+    # The longest tests and the groups run first, so that no worker is left alone with them at the end. Files with many
+    # tests run last, because they are mostly tables of quick cases.
+    sizes = collections.Counter(item.path for item in items)
     items.sort(key=lambda item: (item.path.name != "test_runbooks.py",
-                                 item.path.parent.name not in ("clients", "consistency", "packages")))
+                                 item.path.parent.name not in ("clients", "consistency", "packages"),
+                                 not shared_by(item), sizes[item.path]))
     for item in items:
         if (group := shared_by(item)) and item.get_closest_marker("xdist_group") is None:
             item.add_marker(pytest.mark.xdist_group(group))
@@ -124,9 +129,9 @@ def threads_of(item):
 def pytest_runtest_setup(item):
     # Tests that share a cluster draw different keys. The node ID is no seed, because xdist changes it.
     random.seed(f"{harness.SEED} {item.path.name} {item.name}")
-    harness.diagnoses = not harness.TESTING_REFERENCE and bool(
-        item.get_closest_marker("long") or os.environ.get("ETCD_SWIFT_DIAGNOSE")
-        or zlib.crc32(item.name.encode()) % DIAGNOSED_SHARE == 0)
+    is_thorough = item.get_closest_marker("long") or os.environ.get("ETCD_SWIFT_DIAGNOSE")
+    is_chosen = zlib.crc32(item.name.encode()) % DIAGNOSED_SHARE == 0
+    harness.diagnoses = 0 if harness.TESTING_REFERENCE else math.inf if is_thorough else int(is_chosen)
     marker = item.get_closest_marker("release")
     harness.release = marker.args[0] if marker else None
     harness.threads = threads_of(item)

@@ -21,12 +21,12 @@ NO_TESTS = "exit code 5"
 def side_by_side():
     """Returns the options of pytest for as many tests at once as suit this machine now.
 
-    Most tests wait much of their time, for elections, timeouts and ends of leases. So an idle core takes four, and
+    Most tests wait much of their time, for elections, timeouts and ends of leases. So an idle core takes six, and
     a core with other work two. CI has its machine to itself, and a short disturbance must not slow its whole run."""
     if not (workers := os.environ.get("ETCD_SWIFT_WORKERS")):
         cores = machine.usable_cores()
         idle = cores if os.environ.get("CI") == "true" else min(cores, machine.idle_cores())
-        workers = min(2 * cores + 2 * idle, WORKERS_MAX)
+        workers = min(2 * cores + 4 * idle, WORKERS_MAX)
     print(f"{workers} tests run at once; ETCD_SWIFT_WORKERS sets another number.")
     return ["-n", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder",
             # A new process would give a second attempt to the test that has killed the old one.

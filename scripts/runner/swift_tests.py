@@ -20,7 +20,8 @@ def program(folder=".build"):
 
 def run(stage):
     listing = commands.run([*program(), "--list-tests"], TARGET_SECONDS, captures=True)
-    targets = sorted({*re.findall(r"(?m)^(\w+)\.", listing.output)})
+    # The longest target begins first, so that it does not run alone at the end.
+    targets = sorted({*re.findall(r"(?m)^(\w+)\.", listing.output)}, key=lambda name: (name != "SimulationTests", name))
     if listing.error or not targets:
         print(listing.output)
         stage.fail(f"cannot list the Swift tests: {listing.error or 'there are none'}", "scripts/swift.sh test list")

@@ -74,8 +74,8 @@ _libc = ctypes.CDLL(None, use_errno=True)
 running = []
 # The release of etcd as which our members run; None for the newest. Set by the marker `release`.
 release = None
-# Whether recovery.assert_recovered also runs `diagnose`, which takes two seconds. Set by conftest.py.
-diagnoses = False
+# How many more calls of recovery.assert_recovered also run `diagnose`, which takes two seconds. Set by conftest.py.
+diagnoses = 0
 # GOMAXPROCS of our members and proxies; None leaves the number to them. conftest.py sets it for each test.
 threads = None
 

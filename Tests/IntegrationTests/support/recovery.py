@@ -116,6 +116,7 @@ def assert_recovered(members, writes, *, only=None, down=(), learners=(), tls=No
         _Check(member, voters[0], listing, down, writes, only, tls, metadata, user).run(seconds * harness.SLOWNESS)
     # Through a tunnel, the command would dial the addresses of another network.
     if harness.diagnoses and not any(hasattr(member, "tunnel") for member in listing):
+        harness.diagnoses -= 1
         _assert_diagnosed(voters, down, tls, user)
 
 
