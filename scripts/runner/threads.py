@@ -18,7 +18,8 @@ CONCURRENT = (
 
 
 def run(stage):
-    if not commands.step(stage, "swift", "build", "--build-tests", "--sanitize", "thread", "--scratch-path", FOLDER):
+    if not commands.step(stage, "swift", "build", "--build-system", "native", "--build-tests", "--sanitize", "thread",
+                         "--scratch-path", FOLDER):
         return
     options = {"TSAN_OPTIONS": "suppressions=" + os.path.abspath("Tests/Support/ThreadSanitizer/suppressions.txt")}
     # One process: side by side, the sanitizer makes the tests too slow for their time limits.

@@ -3,8 +3,8 @@
 /// The definition of a command or of a group of subcommands, for the parser, the help texts, the
 /// manual page and completions.
 ///
-/// An *entry* describes a command in the program's own help, manual page and completions. It is
-/// separate from a command that has the help text of etcd, and stands beside it.
+/// An *entry* describes a command in the program's own help, manual page and completions. A tool
+/// whose `--help` has cobra's format has a second definition for that, beside its entry.
 package struct ToolCommand: Sendable {
     package typealias Body = @Sendable (ToolInvocation) async throws -> Int32
 

@@ -51,6 +51,8 @@ package enum DiscoveryCommand {
             .boolean("insecure-skip-tls-verify", "Do not verify the cluster's certificate."),
         ])
 
+    static let help = HelpText.of(new, below: "etcd-swift discovery")
+
     /// The parsed command line.
     struct Options: Sendable, Hashable {
         enum Version: String, Sendable { case v2, v3 }
@@ -72,7 +74,7 @@ package enum DiscoveryCommand {
     package static func run(arguments: [String]) async -> Int32 {
         signal(SIGPIPE, SIG_IGN)
         if arguments.contains(where: { ["-h", "--help", "help"].contains($0) }) {
-            write(HelpText.of(new, below: "etcd-swift discovery"), to: STDOUT_FILENO)
+            write(help, to: STDOUT_FILENO)
             return 0
         }
         let options: Options

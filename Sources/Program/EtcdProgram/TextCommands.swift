@@ -14,8 +14,7 @@ enum TextCommands {
 
     private static let versionEntry = ToolCommand(
         use: "version",
-        short:
-            "Show the version of this program, and the compatible etcd release.",
+        short: "Show the version of this program, and the compatible etcd release.",
         example: """
               # Show the version
               etcd-swift version

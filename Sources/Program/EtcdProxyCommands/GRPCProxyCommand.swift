@@ -24,8 +24,7 @@ package enum GRPCProxyCommand {
     private static let startEntry = ToolCommand(
         use: "start [options]",
         short: "Run a proxy for the v3 API. It shares watches and keep-alives among "
-            + "clients, caches serializable reads, and can add a prefix to all "
-            + "keys.",
+            + "clients, caches serializable reads, and can add a prefix to all keys.",
         example: """
               # Serve clients on 127.0.0.1:23790, in front of three members
               etcd-swift grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379

@@ -207,6 +207,7 @@ package enum HealthcheckCommand {
             switch TLSFailure.Cause(of: text) {
             case .unknownAuthority, .serverCertificate: return .serverRejected(text)
             case .clientCertificate: return .clientRejected(text)
+            case .alert where text.contains("certificate"): return .clientRejected(text)
             case .alert:
                 // In TLS 1.2, "handshake failure" is also the alert for a missing certificate.
                 let presented = await certificate(of: endpoint, query, on: loop)

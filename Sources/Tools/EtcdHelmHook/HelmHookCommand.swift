@@ -39,8 +39,7 @@ package enum HelmHookCommand {
                 placeholder: "NAME"),
             .text(
                 "service-account",
-                "Directory with the token and the CA certificate for the Kubernetes API "
-                    + "server.",
+                "Directory with the token and the CA certificate for the Kubernetes API server.",
                 placeholder: "DIR"),
         ])
 

@@ -139,10 +139,10 @@ def test_drill_after_changes(production):
     eventually(Path(production.data_dir, "member/backup-line").exists, 30, "the record of the line")
     for words in (["restore", "--dry-run"], ["list", "--check"]):
         harness.run([US, "snapshot", *words, "--data-dir", production.data_dir], check=True)
-    for flag in ("--data-dir", "--wal-dir"):
-        mistyped = restore(production, production.flags[production.flags.index("--backup-url") + 1], "--dry-run",
-                           flag, production.data_dir + "x")
-        assert mistyped.returncode and f"{flag} {production.data_dir}x does not exist" in mistyped.stderr, mistyped
+    url = production.flags[production.flags.index("--backup-url") + 1]
+    for flag, path in [("--data-dir", production.data_dir + "x"), ("--wal-dir", production.log_path)]:
+        mistyped = restore(production, url, "--dry-run", flag, path)
+        assert mistyped.returncode and f"{flag} {path} does not exist or" in mistyped.stderr, mistyped
     production.initial_cluster += ",added=http://127.0.0.1:1"
     assert restore(production, "--dry-run").returncode == 0
 

@@ -205,7 +205,7 @@ def test_drill_ignores_the_backups_of_staging(start, closing, url, tmp_path):
     assert own.name in restore(production, "--dry-run").stdout
     own.write_bytes(bytes(own.stat().st_size))
     assert "is corrupted" in restore(production, "--dry-run").stderr
-    assert "choose a line" in rejection(url, tmp_path, "--dry-run")
+    assert "choose a line" in restore(production, url, "--dry-run", "--data-dir", tmp_path).stderr
     own.unlink()
     assert "has no backups of the line" in restore(production, "--dry-run").stderr
     assert listed(url, "--check", environment=configuration(production))[1].returncode == 1

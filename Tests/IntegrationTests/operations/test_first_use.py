@@ -35,6 +35,18 @@ def test_help_and_version(line, same):
     assert done.stdout == run(same).stdout != ""
 
 
+def test_commands_that_print_texts():
+    for line, code, text in [
+            *((f"{name} --help", 0, f"\n  etcd-swift {name}") for name in ("version", "completion", "man", "help")),
+            ("config check --help", 0, "--name 'default'"), ("config", 2, "no command"),
+            ("config chek", 2, '"chek" is not a config command'), ("help x", 2, 'there is no command "x"'),
+            ("completion", 2, "bash, zsh, fish"), ("completion csh", 2, '"csh"'), ("completion bash x", 2, '"bash x"'),
+            ("man x", 2, 'man takes no "x"')]:
+        done = harness.run([harness.OURS, *line.split()])
+        assert done.returncode == code and text in (done.stderr if code else done.stdout), done
+        assert code or "Examples:" in done.stdout, done
+
+
 @pytest.mark.parametrize("line, wanted", [
     ("--nosuch", "flag provided but not defined: -nosuch"),
     ("config", "use config check"),

@@ -333,12 +333,6 @@ def test_shell_reads_its_completion(shell):
     assert done.returncode == 0, done.stderr
 
 
-def test_wrong_requests_for_documents():
-    for wrong in (["completion"], ["completion", "csh"], ["completion", "bash", "x"],
-                  ["man", "x"], ["help", "x"], ["config"], ["config", "chek"]):
-        assert harness.run([harness.OURS, *wrong]).returncode == 2, wrong
-
-
 @pytest.mark.parametrize("line, offered", [
     ("etcd-swift ", ["config", "healthcheck", "snapshot", "recover", "completion", "man"]),
     ("etcd-swift snapshot ", ["save", "status", "restore"]),

@@ -61,7 +61,7 @@ private func parse(_ words: [String]) throws -> String? {
     case "check", "defrag", "hashkv", "migrate", "recover", "snapshot":
         return try parse(words, below: RecoveryTools.root("etcd-swift"))
     case "discovery":
-        if rest.contains("--help") { return HelpText.of(DiscoveryCommand.entry.subcommands[0]) }
+        if rest.contains("--help") { return DiscoveryCommand.help }
         _ = try DiscoveryCommand.parse(rest)
         return nil
     case "healthcheck":
@@ -84,18 +84,17 @@ private func parse(_ words: [String]) throws -> String? {
         }
     case "version", "completion", "man", "help":
         let command = try #require(Program.command(named: words[0]))
-        if rest == ["--help"] { return HelpText.of(command.entry) }
         let path = ToolPath(root: command.entry)
         try path.check(#require(try path.parse(rest)))
         return nil
     default:
-        let flags = Array(words.dropFirst(words.first == "config" ? 2 : 0))
-        switch ConfigLoader.load(arguments: flags, environment: [:], readFile: file) {
-        case .run, .version, .report: return nil
-        case .help:
-            return words.first == "config"
-                ? MemberCommand.help(for: rest[0] == "check" ? .check : .print) : Program.help
-        case .failure(let message, _): throw ValueError(message)
+        let purpose: ConfigLoader.Purpose =
+            words.first != "config" ? .run : rest[0] == "check" ? .check : .print
+        let flags = Array(words.dropFirst(purpose == .run ? 0 : 2))
+        switch ConfigLoader.load(arguments: flags, environment: [:], readFile: file, for: purpose) {
+        case .run, .version, .report(_, exitCode: 0): return nil
+        case .help: return MemberCommand.help(for: purpose)
+        case .report(let message, _), .failure(let message, _): throw ValueError(message)
         }
     }
 }
@@ -106,6 +105,8 @@ struct CommandExampleTests {
     func shown(words: [String]) throws {
         let example = try #require(examples[words])
         #expect(commandLines(in: example).contains { $0.starts(with: ["etcd-swift"] + words) })
+        // These commands print their help themselves (test_first_use.py).
+        if ["version", "completion", "man", "help"].contains(words.first) { return }
         let help = try #require(try parse(words + ["--help"]))
         #expect(help.contains("Examples:\n"))
         #expect(help.contains(example))

@@ -38,6 +38,7 @@ struct CommandLineAdviceTests {
             ("membr list", "did you mean etcd-swift ctl member?"),
             ("--enable-v2 false", "correct: --enable-v2=false"),
             ("–name a —data-dir b", "correct: etcd-swift --name a --data-dir b"),
+            ("--data–dir=b --pre-vote false", "correct: etcd-swift --data-dir=b --pre-vote false"),
             ("--data–dir b", "correct: etcd-swift --data-dir b"),
             ("--name\u{A0}a", "correct: etcd-swift --name a"),
             ("--data-dir “a b”", "correct: etcd-swift --data-dir \"a b\""),

@@ -37,7 +37,8 @@ package enum ConfigLoader {
         var sources = SettingSources(arguments: parsed, environment: environment)
         sources.read(contents: readFile)
         let isMalformed = !parsed.errors.isEmpty || parsed.stray != nil
-        let advice = isMalformed ? parsed.booleanAdvice ?? advise(parsed) : ""
+        var advice = isMalformed ? advise(parsed) : ""
+        if advice.isEmpty { advice = parsed.booleanAdvice ?? "" }
         let hint = advice + "See 'etcd-swift --help'.\n"
         if !sources.flagErrors.isEmpty {
             let errors = sources.flagErrors.map { Secrets.hidden(in: $0) + "\n" }

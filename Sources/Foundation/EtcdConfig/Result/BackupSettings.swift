@@ -86,13 +86,6 @@ package struct S3Settings: Sendable, Hashable {
         case auto, path, virtual
     }
 
-    /// The settings `--backup-s3-*` as flags of a tool.
-    package static let flags: [ToolFlag] = Setting.backup.filter { $0.name.hasPrefix("backup-s3-") }
-        .map {
-            $0.kind == .bool
-                ? .boolean($0.name, $0.help) : .text($0.name, $0.help, initial: $0.standard)
-        }
-
     /// The URL of the store, such as `https://minio.example.com:9000`.
     package var endpoint = ""
     package var region = ""

@@ -10,13 +10,10 @@ enum SnapshotRemove {
     static let entry = ToolCommand(
         use: "remove [URL] --line ID [options]",
         short: "Delete the backups of a backup line that is no longer in use. A backup "
-            + "line is the backups of one cluster, until it is restored or "
-            + "copied.",
+            + "line is the backups of one cluster, until it is restored or copied.",
         example: examples,
         flags: [
-            .text(
-                "line", "ID of the backup line, as snapshot list shows it.",
-                placeholder: "ID"),
+            .text("line", "ID of the backup line, as snapshot list shows it.", placeholder: "ID"),
             .text("keep", "Number of the newest backups to keep.", placeholder: "N"),
             .boolean("yes", "Delete without asking."),
         ] + StoreAccess.memberFlags)

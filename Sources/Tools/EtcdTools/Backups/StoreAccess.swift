@@ -12,7 +12,12 @@ import RuntimePosix
 /// What a command knows about backup stores. Its flags override the member's configuration.
 struct StoreAccess {
     /// The flags of all commands that use a backup store.
-    static let flags = [InstalledMember.configFlag] + S3Settings.flags
+    static let flags: [ToolFlag] =
+        [InstalledMember.configFlag]
+        + Setting.all.filter { $0.name.hasPrefix("backup-s3-") }.map {
+            $0.kind == .bool
+                ? .boolean($0.name, $0.help) : .text($0.name, $0.help, initial: $0.standard)
+        }
     /// The flags of the commands that work on the store of this machine's member.
     static let memberFlags = [InstalledMember.directoryFlag] + flags
 

@@ -26,9 +26,7 @@ struct RestoreCommand {
         flags: memberFlags + pointFlags + [
             .text("data-dir", "The data directory to create.", placeholder: "DIR"),
             InstalledMember.walFlag,
-            .text(
-                "line", "ID of the backup line, if the URL has several.",
-                placeholder: "ID"),
+            .text("line", "ID of the backup line, if the URL has several.", placeholder: "ID"),
             .text("name", "Name of the member."),
             .text("initial-cluster", "All members as NAME=URL.", placeholder: "LIST"),
             .text("initial-cluster-token", "Unique name for the restored cluster."),
@@ -198,10 +196,12 @@ struct RestoreCommand {
     /// would ignore the member's settings and its backup line, and could pass for another cluster.
     private func checkDirectories() throws(ToolError) {
         for flag in ["data-dir", "wal-dir"] {
-            guard let path = given(flag), PosixFileSystem().resolved(path) == nil else { continue }
+            guard let path = given(flag), (try? PosixFileSystem().list(path)) == nil else {
+                continue
+            }
             throw ToolError(
-                "--\(flag) \(path) does not exist or cannot be read. Give the directory of this "
-                    + "machine's member, or create it if the member is new",
+                "--\(flag) \(path) does not exist or is no readable directory. Give that of "
+                    + "this machine's member, or create it if the member is new",
                 exitCode: ToolExit.badArguments)
         }
     }
