@@ -216,31 +216,61 @@ def test_last_step(set_up, unit):
 
 @pytest.mark.long
 @pytest.mark.parametrize("files, volumes", [
-    (DEBIAN, ["/var/lib/etcd"]),
+    (DEBIAN | {f"{UNIT}.d/root.conf": "[Unit]\nRequiresMountsFor=/var/lib/etcd\n[Service]\nUser=root\n"},
+     ["/var/lib/etcd"]),
+    # This unit had `StateDirectory=etcd`.
+    (DEBIAN | {f"{UNIT}.d/strict.conf": "[Service]\nProtectSystem=strict\nReadWritePaths=/var/lib/etcd\n"},
+     ["/var/lib/etcd"]),
     (CENTOS, ["/var/lib/etcd/default.etcd"]),
     ({"/etc/default/etcd": "ETCD_ENABLE_V2=true\nETCD_DATA_DIR=/var/lib/etcd\nETCD_WAL_DIR=/var/lib/etcd/fast/wal\n"},
      ["/var/lib/etcd/fast", "/var/lib/etcd"]),
-], ids=["home of etcd", "data directory", "data and WAL"])
+], ids=["root", "home of etcd", "data directory", "data and WAL"])
 def test_volume_survives_the_purge(set_up, files, volumes):
     """The volumes are bind mounts, because these machines have no disks. They are listed innermost first."""
     alone = set_up()
     for number, path in enumerate(reversed(volumes)):
         alone.shell(f"""install -d -m 700 -o etcd /disk{number} {path}
             echo '/disk{number}\t{path}/ none bind' >> /etc/fstab; mount {path}""")
-    expected = finished(state(with_keys(alone, files)))
-    alone.shell(BLOCKS["take-over"])
-    for path in volumes:
+    user, _, keys = state(with_keys(alone, files)).split("\n", 2)
+    expected = f"etcd-swift\n{OURS}\n{keys}"
+    alone.shell(f"{BLOCKS['take-over']}\ninstall -d -o nobody /srv/etcd")
+
+    def move(old, new):
+        return BLOCKS["migration-move-volume"].replace("=/var/lib/etcd ", f"={old} ").replace("/srv/etcd", new)
+
+    def assert_refused(commands):
+        assert alone.attempt(commands).returncode != 0
+        assert alone.program("etcd") == (user, OURS)
+
+    def assert_needs_each_volume(service):
+        for new in places:
+            alone.shell(f"""systemctl stop {service}; umount {new}; cp /etc/fstab fstab
+                sed -i 's|.* {new} .*|none {new} missing nofail|' /etc/fstab; systemctl daemon-reload""")
+            assert "dependency" in alone.attempt(f"systemctl start {service}").stderr
+            alone.shell(f"rmdir {new}; cp fstab /etc/fstab; systemctl daemon-reload; systemctl start {service}")
+
+    # Neither a stale line nor a directory of another user stops the member.
+    alone.shell("echo '/disk0 /var/lib/etcd/stale none bind,noauto' >> /etc/fstab")
+    assert_refused(move("/var/lib/etcd/stale", "/srv/stale"))
+    alone.shell("sed -i /stale/d /etc/fstab; cp /etc/fstab original")
+    assert_refused(move(volumes[0], "/srv/etcd"))
+    places = [f"/srv/volume{number}" for number in range(len(volumes))]
+    for path, new in zip(volumes, places):
         assert_fails(alone.attempt(BLOCKS["migration-finish"]), f"would empty the volume at {path};")
-        new = "/srv/etcd" if path == volumes[-1] else "/srv/wal"
-        move = BLOCKS["migration-move-volume"].replace("=/var/lib/etcd ", f"={path} ").replace("/srv/etcd", new)
-        assert "busy" in alone.attempt(f"cd {path}; {move}").stderr
-        alone.shell(f"rmdir {new}; {move}")
+        assert "busy" in alone.attempt(f"cd {path}; {move(path, new)}").stderr
+        alone.shell(f"rmdir {new}; {move(path, new)}")
         # A second run changes nothing.
-        assert alone.attempt(move).returncode != 0
-        assert alone.program("etcd") == ("etcd", OURS)
-    assert "you can remove etcd" in alone.shell(BLOCKS["migration-finish-volume"])
+        assert_refused(move(path, new))
+    alone.shell("cmp original /etc/fstab.bak.~1~")
+    assert_needs_each_volume("etcd")
+    alone.shell("install -D /dev/null /disk0/other/member/snap/db")
+    assert_fails(alone.attempt(BLOCKS["migration-finish"]), "of another member")
+    alone.shell("rm -r /disk0/other")
+    assert "you can remove etcd" in alone.shell(BLOCKS["migration-finish"])
     # An upgrade of etcd's package runs `chmod 700` through the link.
     alone.shell(f"dpkg -i /var/cache/apt/archives/etcd-server_*.deb; {BLOCKS['migration-purge']}")
+    assert alone.shell("stat -c '%U %a' /srv/etcd /srv/volume*") == "nobody 755\n" + "etcd-swift 700\n" * len(places)
+    assert_needs_each_volume("etcd-swift")
     alone.reboot()
     wait_for_health(alone)
     assert state(alone, "etcd-swift") == expected
