@@ -715,3 +715,6 @@ def test_healthcheck_after_a_handshake_failure(world, closing, key, advice):
     member.start().wait_ready()
     done = harness.run([harness.OURS, "healthcheck", "--endpoints", member.secure, "--cacert", world.ca.cert])
     assert done.returncode == 1 and "handshake failure" in done.stderr and advice in done.stderr, done
+    if key == "RSA":
+        shown = harness.run([harness.OURS, "diagnose", "--endpoints", member.client]).stdout
+        assert "the TLS handshake from this host fails" in shown, shown
