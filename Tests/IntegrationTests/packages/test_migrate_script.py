@@ -245,7 +245,7 @@ def test_volume_survives_the_purge(set_up, files, volumes):
     def assert_needs_each_volume(service):
         for new in places:
             alone.shell(f"""systemctl stop {service}; umount {new}; cp /etc/fstab fstab
-                sed -i 's|.* {new} .*|none {new} missing nofail|' /etc/fstab; systemctl daemon-reload""")
+                sed -i 's|.* {new}/* .*|none {new} missing nofail|' /etc/fstab; systemctl daemon-reload""")
             assert "dependency" in alone.attempt(f"systemctl start {service}").stderr
             alone.shell(f"rmdir {new}; cp fstab /etc/fstab; systemctl daemon-reload; systemctl start {service}")
 
@@ -255,7 +255,8 @@ def test_volume_survives_the_purge(set_up, files, volumes):
     alone.shell("sed -i /stale/d /etc/fstab; cp /etc/fstab original")
     assert_refused(move(volumes[0], "/srv/etcd"))
     places = [f"/srv/volume{number}" for number in range(len(volumes))]
-    for path, new in zip(volumes, places):
+    # With two volumes, the operator ends the second path with a slash.
+    for path, new in zip(volumes, [places[0], *(f"{place}/" for place in places[1:])]):
         assert_fails(alone.attempt(BLOCKS["migration-finish"]), f"would empty the volume at {path};")
         assert "busy" in alone.attempt(f"cd {path}; {move(path, new)}").stderr
         alone.shell(f"rmdir {new}; {move(path, new)}")
