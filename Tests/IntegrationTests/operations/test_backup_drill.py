@@ -143,6 +143,11 @@ def test_drill_after_changes(production):
     for flag, path in [("--data-dir", production.data_dir + "x"), ("--wal-dir", production.log_path)]:
         mistyped = restore(production, url, "--dry-run", flag, path)
         assert mistyped.returncode and f"{flag} {path} does not exist or" in mistyped.stderr, mistyped
+    mistyped = [US, "snapshot", "list", url, "--data-dir", production.data_dir + "x"]
+    checked = harness.run([*mistyped, "--check"])
+    assert checked.returncode and "x does not exist or" in checked.stderr, checked
+    # After a loss of the data directory, the operator must still see the backups.
+    harness.run(mistyped, check=True)
     production.initial_cluster += ",added=http://127.0.0.1:1"
     assert restore(production, "--dry-run").returncode == 0
 

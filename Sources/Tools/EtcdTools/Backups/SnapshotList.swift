@@ -63,6 +63,7 @@ struct SnapshotList {
     init(_ invocation: ToolInvocation) async throws(ToolError) {
         checks = invocation.isOn("check")
         let access = try StoreAccess(invocation)
+        if checks { try access.checkDirectories() }
         let store = try access.store()
         let download = try BackupDownload(access, activity: "checking")
         let lines: [BackupLine]

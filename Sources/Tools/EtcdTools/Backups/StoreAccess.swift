@@ -37,6 +37,19 @@ struct StoreAccess {
     /// The URL of the member's own store.
     var ownURL: String? { local.settings?["backup-url"] ?? record?.url }
 
+    /// Throws if a flag names a directory that does not exist. With such a typing error, a drill or
+    /// a check would ignore the member's backup line, and could pass for another cluster.
+    func checkDirectories() throws(ToolError) {
+        for flag in ["data-dir", "wal-dir"] {
+            guard let path = invocation.given(flag), (try? PosixFileSystem().list(path)) == nil
+            else { continue }
+            throw ToolError(
+                "--\(flag) \(path) does not exist or is no readable directory. Give that of "
+                    + "this machine's member, or create it if the member is new",
+                exitCode: ToolExit.badArguments)
+        }
+    }
+
     /// Returns the argument of the command, or else the backup URL of the member or the machine.
     func source() throws(ToolError) -> String {
         if let source = invocation.arguments.first ?? ownURL ?? local.machineSettings?["backup-url"]

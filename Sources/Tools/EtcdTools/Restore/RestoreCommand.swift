@@ -192,20 +192,6 @@ struct RestoreCommand {
         throw ToolError(problem, exitCode: ToolExit.badArguments)
     }
 
-    /// Throws if a flag names a directory that does not exist. A drill with such a typing error
-    /// would ignore the member's settings and its backup line, and could pass for another cluster.
-    private func checkDirectories() throws(ToolError) {
-        for flag in ["data-dir", "wal-dir"] {
-            guard let path = given(flag), (try? PosixFileSystem().list(path)) == nil else {
-                continue
-            }
-            throw ToolError(
-                "--\(flag) \(path) does not exist or is no readable directory. Give that of "
-                    + "this machine's member, or create it if the member is new",
-                exitCode: ToolExit.badArguments)
-        }
-    }
-
     private func run() async throws(ToolError) -> Int32 {
         let source = try access.source()
         let isURL = BackupSource.isURL(source)
@@ -220,7 +206,7 @@ struct RestoreCommand {
                 exitCode: ToolExit.badArguments)
         }
         try BackupSource.rejectDirectory(source)
-        if invocation.isOn("dry-run"), !isDescribedByFlags { try checkDirectories() }
+        if invocation.isOn("dry-run"), !isDescribedByFlags { try access.checkDirectories() }
         let replaces =
             given("output") == nil && (!isDescribedByFlags || invocation.isOn("move-aside"))
         let old = replaces ? readOldData() : (revision: 0, members: [])
