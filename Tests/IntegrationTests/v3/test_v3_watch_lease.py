@@ -4,6 +4,7 @@ The gRPC proxy must pass the same checks as a member."""
 
 import contextlib
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -391,4 +392,6 @@ def test_no_leader(cluster, clients_of):
         assert client.value("local", serializable=True) == b"1"
         refused = client.call("Range", key="local", metadata=needs_leader)
         assert (refused.code, refused.message) == ("UNAVAILABLE", "etcdserver: no leader")
-        assert not client.call("Put", key="x", timeout=1).ok
+    with ThreadPoolExecutor() as pool:
+        for put in pool.map(lambda client: client.call("Put", key="x", timeout=30), clients):
+            assert (put.code, put.message.split(",")[0]) == ("UNAVAILABLE", "etcdserver: request timed out")
