@@ -276,14 +276,15 @@ def cluster_with_older_copies(closing):
     """Returns a cluster with older copies of its data directories, the keys in these copies, and the current keys. The
     first member is the leader."""
     cluster = closing(harness.Cluster(3)).start()
-    leader = cluster.leader()
-    cluster.members.sort(key=lambda member: member is not leader)
     older = fill(cluster.members[0], 5)
     catch_up(cluster.members, older)
     for member in cluster.members:
         save(member)
     newer = fill(cluster.members[0], 30)
     catch_up(cluster.members, newer)
+    # The pause for a copy may have caused an election.
+    leader = cluster.leader()
+    cluster.members.sort(key=lambda member: member is not leader)
     return cluster, older, newer
 
 
