@@ -146,6 +146,7 @@ def test_drill_after_changes(production):
     mistyped = [US, "snapshot", "list", url, "--data-dir", production.data_dir + "x"]
     checked = harness.run([*mistyped, "--check"])
     assert checked.returncode and "x does not exist or" in checked.stderr, checked
+    assert "--data-dir is empty" in restore(production, url, "--dry-run", "--data-dir", "").stderr
     # After a loss of the data directory, the operator must still see the backups.
     harness.run(mistyped, check=True)
     production.initial_cluster += ",added=http://127.0.0.1:1"

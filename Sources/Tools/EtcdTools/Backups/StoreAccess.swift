@@ -37,9 +37,13 @@ struct StoreAccess {
     /// The URL of the member's own store.
     var ownURL: String? { local.settings?["backup-url"] ?? record?.url }
 
-    /// Throws if a flag names a directory that does not exist. With such a typing error, a drill or
-    /// a check would ignore the member's backup line, and could pass for another cluster.
+    /// Throws if a flag names no directory that exists. After a typing error or with an unset
+    /// variable, a drill or a check would ignore the member's backup line, and could pass for
+    /// another cluster.
     func checkDirectories() throws(ToolError) {
+        if invocation.values("data-dir").last == "" {
+            throw ToolError("--data-dir is empty; give the directory of this machine's member")
+        }
         for flag in ["data-dir", "wal-dir"] {
             guard let path = invocation.given(flag), (try? PosixFileSystem().list(path)) == nil
             else { continue }
