@@ -25,6 +25,7 @@ enum CommandLineAdvice {
     static func forMember(_ words: [String], parsed: MemberArguments) -> String {
         let copied = corrections(words, program: "etcd-swift") { _, _ in true }
         if !copied.isEmpty { return copied }
+        if let advice = parsed.booleanAdvice { return advice }
         let others = words.filter { word in !parsed.flags.contains { $0.value == word } }
         if let command = others.first(where: clientCommands.union(v2ClientCommands).contains) {
             return pointerToClient(command, words)

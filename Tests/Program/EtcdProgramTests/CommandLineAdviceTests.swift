@@ -37,6 +37,7 @@ struct CommandLineAdviceTests {
             ("diagnos", "did you mean etcd-swift diagnose?"),
             ("membr list", "did you mean etcd-swift ctl member?"),
             ("--enable-v2 false", "correct: --enable-v2=false"),
+            ("--enable-v2 false --name member", "correct: --enable-v2=false"),
             ("–name a —data-dir b", "correct: etcd-swift --name a --data-dir b"),
             ("--data–dir=b --pre-vote false", "correct: etcd-swift --data-dir=b --pre-vote false"),
             ("--data–dir b", "correct: etcd-swift --data-dir b"),

@@ -37,9 +37,7 @@ package enum ConfigLoader {
         var sources = SettingSources(arguments: parsed, environment: environment)
         sources.read(contents: readFile)
         let isMalformed = !parsed.errors.isEmpty || parsed.stray != nil
-        var advice = isMalformed ? advise(parsed) : ""
-        if advice.isEmpty { advice = parsed.booleanAdvice ?? "" }
-        let hint = advice + "See 'etcd-swift --help'.\n"
+        let hint = (isMalformed ? advise(parsed) : "") + "See 'etcd-swift --help'.\n"
         if !sources.flagErrors.isEmpty {
             let errors = sources.flagErrors.map { Secrets.hidden(in: $0) + "\n" }
             return .failure(message: errors.joined() + hint, exitCode: 2)

@@ -39,7 +39,7 @@ package struct MemberArguments {
     }
 
     /// The correction for `--pre-vote false`; `nil` unless `stray` is such a value.
-    var booleanAdvice: String? {
+    package var booleanAdvice: String? {
         guard let stray, (try? GoSyntax.bool(stray)) != nil, let last = flags.last,
             last.value == nil
         else { return nil }
