@@ -255,11 +255,14 @@ def test_volume_survives_the_purge(set_up, files, volumes):
     alone.shell("sed -i /stale/d /etc/fstab; cp /etc/fstab original")
     assert_refused(move(volumes[0], "/srv/etcd"))
     places = [f"/srv/volume{number}" for number in range(len(volumes))]
-    # With two volumes, the operator ends the second path with a slash.
-    for path, new in zip(volumes, [places[0], *(f"{place}/" for place in places[1:])]):
+    for path, new in zip(volumes, places):
         assert_fails(alone.attempt(BLOCKS["migration-finish"]), f"would empty the volume at {path};")
-        assert "busy" in alone.attempt(f"cd {path}; {move(path, new)}").stderr
-        alone.shell(f"rmdir {new}; {move(path, new)}")
+        # The completion of a shell ends the paths with a slash.
+        commands = move(f"{path}/", f"{new}/")
+        assert "busy" in alone.attempt(f"cd {path}; {commands}").stderr
+        # After an interruption with the volume unmounted, the member must not start without its data.
+        alone.shell(f"umount {path}; rmdir {new}; systemctl start etcd; mountpoint {path}")
+        alone.shell(commands)
         # A second run changes nothing.
         assert_refused(move(path, new))
     alone.shell("cmp original /etc/fstab.bak.~1~")
@@ -313,6 +316,8 @@ def test_interrupted_last_step(set_up, layout):
     (f"{ON_VOLUME}; mount --bind /data /var/lib/etcd", ":", "would empty the volume"),
     # The operator has moved the volume, but the next boot would move it back.
     (ON_VOLUME, "echo 'tmpfs /var/lib/etcd tmpfs' >> /etc/fstab", "would empty the volume"),
+    # The member runs on the bare mount point, and the volume may have the real data.
+    (":", "echo '/disk /var/lib/etcd none bind,noauto' >> /etc/fstab", "would empty the volume"),
     (ON_VOLUME, "echo -e '[Mount]\\nWhere=/var/lib/etcd' > /etc/systemd/system/var-lib-etcd.mount",
      "would empty the volume"),
     (f"""{ON_VOLUME}; install -d -m 711 -o etcd /data/fast
@@ -321,7 +326,8 @@ def test_interrupted_last_step(set_up, layout):
     (":", """echo -e '[Unit]\\nRequires=etcd.service\\n[Service]\\nExecStart=/bin/sleep 1d' \
      > /etc/systemd/system/app.service
      systemctl start app""", "would stop for good with etcd: app.service"),
-], ids=["second mount", "fstab", "mount unit", "parent of the WAL", "earlier member", "dependent service"])
+], ids=["second mount", "fstab", "unmounted volume", "mount unit", "parent of the WAL", "earlier member",
+        "dependent service"])
 def test_refused_last_step_leaves_the_member_running(set_up, before, after, message):
     alone = set_up()
     alone.shell(before)
