@@ -193,12 +193,13 @@ class Clients:
             self.acknowledged.append(key)
         return answer
 
-    def _use_v2(self, member, writes):
-        """Writes a key of the v2 API, or returns all of them."""
+    def _use_v2(self, member, writes, is_learner=False):
+        """Writes a key of the v2 API, or returns all of them. As with v3, a learner reads without a quorum."""
         key = f"/v2-key/{next(self.numbers)}"
         with contextlib.suppress(OSError, KeyError):
             if not writes:
-                nodes = member.request("GET", "/v2/keys/v2-key?quorum=true", timeout=CALL_SECONDS).json()["node"]
+                path = "/v2/keys/v2-key" + ("" if is_learner else "?quorum=true")
+                nodes = member.request("GET", path, timeout=CALL_SECONDS).json()["node"]
                 return {node["key"]: 0 for node in nodes["nodes"]}
             if member.request("PUT", member.key(key), form={"value": "1"}, timeout=CALL_SECONDS).status == 201:
                 self.acknowledged.append(key)
@@ -227,7 +228,7 @@ class Clients:
             if not answer.ok or listed and not listed.ok:
                 return None
             revisions = {pair.key.decode(): pair.mod_revision for pair in answer.kvs}
-            revisions |= self._use_v2(session.member, writes=False) if self.uses_v2 else {}
+            revisions |= self._use_v2(session.member, writes=False, is_learner=is_learner) if self.uses_v2 else {}
             keys = {key: revisions[key] for key in acknowledged if key in revisions}
             digests = {}
             if keys and (hashed := session.call("HashKV", revision=max(keys.values()))).ok:
