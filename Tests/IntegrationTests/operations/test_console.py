@@ -160,11 +160,12 @@ def test_changes(visit, member):
     page.wait_text("There is a newer value.")
     page.click("Show the latest")
     page.wait("document.querySelector('.detail pre').textContent == 'four'")
+    # This page reads all older values first, so only the reloaded one can show the compaction.
+    page.wait_text("The key was created in revision")
+    page.expects_failed_requests = True
     assert member.gateway("kv/compaction", revision=latest).status == 200
     page.call("Page.reload")
     page.wait_text("Older values have been compacted.")
-    # The browser reports every response with an error.
-    page.problems.clear()
     page.click("Delete")
     # This click confirms the dialog.
     page.click("Delete")
@@ -249,6 +250,7 @@ def test_authentication(start, visit):
         assert member.gateway("auth/" + path, **fields).status == 200
     assert member.request("GET", "/console/findings").json() == {"login": "v3"}
     page = visit(member, "#v3:")
+    page.expects_failed_requests = True
     log_in(page, "ann", "wrong")
     page.wait_text("authentication failed")
     assert not [url for url in page.requests if re.search("/(metrics|findings$|v2|v3/(?!auth))", url)]
@@ -268,4 +270,3 @@ def test_authentication(start, visit):
     page.wait_text("three")
     page.click("Overview")
     wait_for_no_findings(page)
-    page.problems.clear()

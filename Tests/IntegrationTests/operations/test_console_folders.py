@@ -313,10 +313,9 @@ def test_older_changes(visit, member):
     page.wait_text(f"The history before revision {revisions[2]:,} has been compacted.")
     assert texts(page, ".revisions b") == [f"Revision: {each:,}" for each in reversed(revisions[2:])]
     assert "may be missing" not in page.text()
+    page.expects_failed_requests = True
     undo(page, 57)
     page.wait_text("etcd-swift ctl undo --from-backup can restore them from a backup.")
-    # The browser reports every response with an error.
-    page.problems.clear()
 
 
 @pytest.mark.long
@@ -487,6 +486,7 @@ def test_limits(start, visit):
         "dbSizeInUse"]) > 1_000_000, 30, "the size of the keys")
     enable_users(member)
     page = visit(member, "#v3:/own/")
+    page.expects_failed_requests = True
     log_in(page, "ann", "a")
     page.click("Recent changes")
     page.wait_text("These are the changes")
@@ -500,7 +500,6 @@ def test_limits(start, visit):
     page.wait_text("Keys written: 15 of 30.")
     assert groups(page) == ["Not written (rejected by the member): 15", "Written: 15"]
     page.wait_text("small/")
-    page.problems.clear()
 
 
 @pytest.mark.long
@@ -520,6 +519,7 @@ def test_token_becomes_invalid_while_writing(start, visit):
     member = start(flags=["--console", "read-write"])
     enable_users(member)
     page = visit(member, "#v3:/")
+    page.expects_failed_requests = True
     log_in(page, "root", "r")
     choose(page, [{"key": f"/{number}", "value": "v"} for number in range(200)])
     change = json.dumps({"name": "root", "password": "new"})
@@ -530,4 +530,3 @@ def test_token_becomes_invalid_while_writing(start, visit):
     page.wait("!document.querySelector('.login')")
     page.wait_text("Keys written: 128 of 200.")
     assert groups(page) == ["Not written (stopped early): 72", "Written: 128"]
-    page.problems.clear()

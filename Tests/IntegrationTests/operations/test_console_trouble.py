@@ -61,6 +61,7 @@ def test_killed_member(visit, member):
     page.click("Watch")
     page.wait_text("Waiting for changes")
     poll_until(page, HEALTHY)
+    page.expects_failed_requests = True
     member.kill()
     try:
         poll_until(page, "What you see is from")
@@ -72,7 +73,6 @@ def test_killed_member(visit, member):
     page.wait_text("missed")
     put(member, "/killed/seen", "")
     page.wait_text("/killed/seen")
-    page.problems.clear()
 
 
 def test_healthy_only_if_known(visit, member):
