@@ -167,8 +167,8 @@ strict-reconfig-check: true
 # Use Raft's pre-vote, so that a member that reconnects does not cause an election.
 pre-vote: true
 
-# Serve the v2 API. This is the default. Leave it unset unless you want false: an explicit true
-# opens the v2 API to all clients, even while v3 authentication is enabled.
+# Unset, the v2 API is served, and v3 authentication protects it. false turns it off. true opens it
+# to all clients despite v3 authentication, as in etcd.
 enable-v2:
 
 # TLS for clients.

@@ -61,7 +61,7 @@ make_base() {
 # Puts our files into $1, under their names in etcd's images, 3.x and 2.3, and in bitnami/etcd.
 make_program() {
     local root=$1 bin=$1/usr/local/bin name
-    install -D -t "$bin" packaging/image/{entrypoint,healthcheck,enable-users}
+    install -D -t "$bin" packaging/image/{entrypoint,healthcheck}
     install -D -m 644 -t "$root/usr/share/doc/etcd-swift" "$tree"/{copyright,doc/NOTICE,doc/sbom.cdx.json}
     # Copies, because scripts take single files out of etcd's image.
     for name in etcd etcdctl etcdutl; do install "$tree/etcd-swift" "$bin/$name"; done

@@ -49,8 +49,12 @@ persistence:
   annotations: {}
 
 auth:
-  # The name of a secret with the password of the user root. Setting it enables authentication. The
-  # password must not contain spaces.
+  # If true and existingSecret is empty, a new cluster has authentication. The hook generates the
+  # password of the user root in the secret NAME-generated-password. This value neither enables nor
+  # disables authentication in a cluster that exists.
+  generatePassword: true
+  # The name of your own secret with the password of the user root. Setting it enables
+  # authentication, also in a cluster that exists.
   existingSecret: ""
   # The key of the password in that secret.
   existingSecretPasswordKey: etcd-root-password
@@ -108,9 +112,9 @@ restore:
 # The hook is a job that runs before each installation, upgrade and rollback. It refuses changes
 # that would lose the quorum or data, and removes members when replicaCount is lowered.
 hook:
-  # Set this to false, and set tls.peerSecret, if you use `helm template | kubectl apply` or `helm
-  # install --no-hooks`, or if you may not create a Role. Then no change is checked, and you must
-  # remove members yourself. See kubernetes.md#install-without-the-hook.
+  # Set this to false, and set tls.peerSecret and auth.existingSecret, if you use `helm template |
+  # kubectl apply` or `helm install --no-hooks`, or if you may not create a Role. Then no change is
+  # checked, and you must remove members yourself. See kubernetes.md#install-without-the-hook.
   enabled: true
   # The time limit of the job. Keep it below Helm's --timeout, so that the job changes nothing after
   # Helm has given up.

@@ -1,8 +1,8 @@
 # A cluster of three members on one machine. In the top directory of a checkout, start it with:
 #   docker compose up --build
 # A machine that already has the image needs only this file: docker compose -f compose.yaml up
-# Clients connect to http://127.0.0.1:2379, :22379 or :32379. Authentication is off, and the ports are
-# published on all interfaces, so use this on a trusted network only.
+# Clients connect to http://127.0.0.1:2379, :22379 or :32379. Authentication is off, so the ports are
+# published for this machine only. Swarm ignores that address: see containers.md#run-on-docker-swarm.
 # If you delete the volume of one member, it rejoins the cluster under a new ID.
 # docker-compose 1.x requires "version", and Docker 1.13 accepts no later value.
 version: "3"
@@ -40,7 +40,7 @@ services:
       # The archive of the writes between two backups. See point-in-time.md.
       # ETCD_BACKUP_ARCHIVE_INTERVAL: 10s
       SWARM_TASK: "{{.Task.ID}}"
-    ports: ["2379:2379"]
+    ports: ["127.0.0.1:2379:2379"]
     volumes: ["infra0:/var/lib/etcd", "backups:/var/etcd"]
   infra1:
     <<: *member
@@ -49,7 +49,7 @@ services:
       ETCD_NAME: infra1
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://infra1:2380
       ETCD_ADVERTISE_CLIENT_URLS: http://infra1:2379
-    ports: ["22379:2379"]
+    ports: ["127.0.0.1:22379:2379"]
     volumes: ["infra1:/var/lib/etcd", "backups:/var/etcd"]
   infra2:
     <<: *member
@@ -58,7 +58,7 @@ services:
       ETCD_NAME: infra2
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://infra2:2380
       ETCD_ADVERTISE_CLIENT_URLS: http://infra2:2379
-    ports: ["32379:2379"]
+    ports: ["127.0.0.1:32379:2379"]
     volumes: ["infra2:/var/lib/etcd", "backups:/var/etcd"]
 
 volumes:

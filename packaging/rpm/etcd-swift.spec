@@ -58,6 +58,11 @@ exit 0
 
 %post
 /usr/lib/etcd-swift/harden >/usr/lib/systemd/system/etcd-swift.service.d/hardening.conf || :
+# rpm keeps an edited configuration with its mode. That file and its old copies may hold secrets.
+for file in /etc/etcd-swift/etcd-swift.conf*; do
+    [ -f "$file" ] || continue
+    case $(stat -Lc %%a "$file") in *[4-7]) chgrp etcd-swift "$file" && chmod g=r,o= "$file" ;; esac
+done
 if [ -d /run/systemd/system ]; then
     systemctl --system daemon-reload >/dev/null 2>&1 || :
 fi
@@ -104,7 +109,7 @@ fi
 /usr/share/zsh/site-functions/_etcd-swift
 /usr/share/fish/vendor_completions.d/etcd-swift.fish
 %dir /etc/etcd-swift
-%config(noreplace) /etc/etcd-swift/etcd-swift.conf
+%config(noreplace) %attr(0640, root, etcd-swift) /etc/etcd-swift/etcd-swift.conf
 %dir %attr(0700, etcd-swift, etcd-swift) /var/lib/etcd-swift
 
 %changelog

@@ -2,7 +2,7 @@
 
 package import EtcdBackend
 package import EtcdRequests
-import EtcdStateMachine
+package import EtcdStateMachine
 package import NIOCore
 
 /// Async requests to the local replica. If the calling task is cancelled, every method returns at
@@ -43,7 +43,7 @@ package struct MemberQueries: Sendable {
     ///
     /// - Parameter start: sends the request. Returns its ID, to be unregistered if no reply
     ///   arrives, or `nil` if it has none.
-    private func fetch(
+    package func fetch(
         within limit: TimeAmount? = nil, _ start: (ReplyAddress) -> Result<RequestID?, ServerError>
     ) async -> Reply? {
         let limit = limit ?? .milliseconds(Int64(clamping: handler.requestTimeoutMilliseconds))

@@ -74,7 +74,7 @@ package struct ReplicaPeerServices: PeerServices {
     }
 
     package func promote(_ id: MemberID, token: String?, done: @escaping Done<[Member]>) {
-        if let rejection = handler.access.adminPermissionError(CallContext(token: token)) {
+        if let rejection = handler.access.denial(.administrator, CallContext(token: token)) {
             return done(.failure(.failed(rejection.text)))
         }
         let waiting = ReplyFuture(loop, limit: limit)

@@ -25,10 +25,13 @@ package protocol EndlessResponse: AnyObject {
     /// Called when the member has stalled and no longer applies entries. Ends the response if it
     /// depends on that progress.
     func memberStalls()
+    /// Called after a change of users or roles. Ends the response if its client has lost a right.
+    func usersChanged()
 }
 
 extension EndlessResponse {
     package func memberStalls() {}
+    package func usersChanged() {}
 }
 
 /// Delivers replies to the waiting requests of one event loop.
@@ -126,9 +129,12 @@ package final class ReplyDispatcher: ReplyPort {
         for response in open.values { response.memberStops() }
     }
 
-    fileprivate func endStalledResponses() {
-        let open = endless.value ?? [:]
-        for response in open.values { response.memberStalls() }
+    /// Calls `body` on the event loop for each open response that does not end by itself.
+    package func forEachEndless(_ body: @escaping @Sendable (any EndlessResponse) -> Void) {
+        eventLoop.execute {
+            let open = self.endless.value ?? [:]
+            for response in open.values { body(response) }
+        }
     }
 
     /// The number of waiting requests, by which tests and fuzzers find leaks. On the loop only.
@@ -261,9 +267,18 @@ package final class ReplyDispatchers: Sendable {
     package func endStreams(whileApplyHasStalled status: ReplicaStatus) async {
         while (try? await Task.sleep(for: .seconds(2))) != nil {
             guard status.hasApplyStalled else { continue }
-            for dispatcher in all {
-                dispatcher.eventLoop.execute { dispatcher.endStalledResponses() }
-            }
+            for dispatcher in all { dispatcher.forEachEndless { $0.memberStalls() } }
+        }
+    }
+
+    /// Ends the idle streams of clients that have lost their rights. Checks every second until the
+    /// task is cancelled. A stream also checks its rights before each event.
+    package func endStreams(revokedIn access: AccessControl) async {
+        var checked = access.usersVersion
+        while (try? await Task.sleep(for: .seconds(1))) != nil {
+            let version = access.usersVersion
+            guard exchange(&checked, with: version) != version else { continue }
+            for dispatcher in all { dispatcher.forEachEndless { $0.usersChanged() } }
         }
     }
 

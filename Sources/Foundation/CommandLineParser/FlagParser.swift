@@ -68,7 +68,11 @@ package struct FlagParser {
     ///
     /// - Parameter text: `NAME` or `NAME=VALUE`, without dashes.
     private mutating func readName(_ text: Substring) -> Token {
-        let name = String(text.prefix { $0 != "=" })
+        // Searches the bytes, because `=` and a combining mark would form one `Character`.
+        let parts = text.utf8.split(
+            separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false
+        ).map { String(decoding: $0, as: UTF8.self) }
+        let name = parts[0]
         guard !name.isEmpty, !name.hasPrefix("-") else {
             return .invalid(.syntax, word: word, message: "bad flag syntax: \(word)")
         }
@@ -78,9 +82,7 @@ package struct FlagParser {
             let reason = isCobra ? "unknown flag" : "flag provided but not defined"
             return .invalid(.unknownFlag(name: name), word: word, message: "\(reason): \(shown)")
         }
-        if name.count < text.count {
-            return .flag(flag, value: String(text.dropFirst(name.count + 1)))
-        }
+        if parts.count == 2 { return .flag(flag, value: parts[1]) }
         return flag.kind == .boolean ? .flag(flag, value: nil) : readValue(of: flag, shown: shown)
     }
 

@@ -8,8 +8,10 @@ package enum ProcessEnvironment {
     package static var variables: [String: String] {
         var variables: [String: String] = [:]
         for entry in entries {
-            guard let equals = entry.firstIndex(of: "=") else { continue }
-            variables[String(entry[..<equals])] = String(entry[entry.index(after: equals)...])
+            // Searches the bytes, because `=` and a combining mark would form one `Character`.
+            guard let equals = entry.utf8.firstIndex(of: UInt8(ascii: "=")) else { continue }
+            variables[String(decoding: entry.utf8[..<equals], as: UTF8.self)] = String(
+                decoding: entry.utf8[equals...].dropFirst(), as: UTF8.self)
         }
         return variables
     }

@@ -64,6 +64,10 @@ package struct AdmissionHandler: HTTPHandler {
         }
         if head.method == "GET", head.target == MemberWait.path {
             WaitHandler(local: local).handle(head, body: body, responder: responder)
+        } else if head.method == "GET", head.target == ClusterQueries.ticketPath,
+            let ticket = running?.handler.access.joinTicket()
+        {
+            responder.respond(200, ticket)
         } else if head.method == "GET", head.target.hasPrefix(PeerReport.path) {
             guard local.reportsState else { return responder.respond(503, "starting\n") }
             let (id, clusterID) = caller(after: PeerReport.path)
@@ -172,8 +176,8 @@ package final class LocalSocketHandler: HTTPHandler {
 }
 
 extension AdmissionDriver {
-    /// Serves the local sockets until the process ends. Only tools read them, so it is no error if
-    /// another process already uses the name of a socket.
+    /// Serves the local sockets until the process ends. Any user can take the name of a socket
+    /// first. The socket then gets a random suffix, which the tools find in `/proc/net/unix`.
     package func serveLocalSockets(on loops: EventLoops) async {
         let urls = (config.listenClientURLs + config.advertiseClientURLs).filter {
             !$0.scheme.isUnix && $0.port != 0
@@ -181,7 +185,11 @@ extension AdmissionDriver {
         var settings = ListenerSettings(maxConnections: 4)
         settings.closesIdleWhenFull = true
         for path in Set(urls.map { MemberWait.socketPath(host: $0.host, port: Int($0.port)) }) {
-            guard let socket = try? BoundSocket(.unix(path: path)) else { continue }
+            let spare = "\(path)-\(String(UInt64.random(in: .min ... .max), radix: 16))"
+            guard
+                let socket = (try? BoundSocket(.unix(path: path)))
+                    ?? (try? BoundSocket(.unix(path: spare)))
+            else { continue }
             _ = try? await Listener.open(
                 socket, loops: loops, settings: settings,
                 handler: localSockets)

@@ -148,11 +148,15 @@ package enum DiscoveryCommand {
             }
             options.token = value
         case "user":
-            let parts = value.split(
-                separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-            options.user = String(parts[0])
-            if parts.count == 2 { options.password = String(parts[1]) }
-        case "password": options.password = value
+            let (name, password) = PasswordText.split(value)
+            options.user = name
+            if let password { try set("password", password, in: &options) }
+        case "password":
+            do {
+                options.password = try PasswordText.read(value: value)
+            } catch {
+                throw ValueError("cannot use the password: \(error)")
+            }
         case "cacert": options.trustedCAFile = value
         case "cert": options.certFile = value
         case "key": options.keyFile = value

@@ -2,6 +2,7 @@
 
 import EtcdConfig
 import EtcdHTTPClient
+import EtcdNet
 import RuntimeCore
 
 package struct DiscoveryURL: Sendable, Hashable {
@@ -18,7 +19,8 @@ package struct DiscoveryURL: Sendable, Hashable {
     /// Parses a discovery URL. The error has the text of Go's URL parser or of etcd.
     package init(_ text: String) throws(DiscoveryError) { try self.init(text, user: nil) }
 
-    /// Parses a discovery URL. `given` is the `name:password` to use if the URL has no user.
+    /// Parses a discovery URL. `given` is the `name:password` to use if the URL has no user, and is
+    /// not percent-encoded.
     init(_ text: String, user given: String?) throws(DiscoveryError) {
         shown = Secrets.hidden(inAddress: text)
         let parts = URLParts(text)
@@ -30,7 +32,8 @@ package struct DiscoveryURL: Sendable, Hashable {
         guard parts.scheme == "http" || parts.scheme == "https" else {
             throw DiscoveryError("unsupported protocol scheme \"\(parts.scheme)\"")
         }
-        let user = parts.user.map { String($0) } ?? given
+        let user =
+            parts.user.map { String($0) } ?? given.map { PercentCoding.encode(form: Bytes($0)) }
         let segments = parts.path.split(separator: "/")
         if segments.isEmpty { throw .tokenNotFound }
         path = segments.map { "/" + $0 }.joined()

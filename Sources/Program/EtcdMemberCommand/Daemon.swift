@@ -31,6 +31,8 @@ package enum Daemon {
     /// - Returns: the exit code: 0 for a requested stop, 1 for a failure, 3 for a removed member.
     package static func run(_ config: ServerConfig, notices: [ConfigNotice]) async -> Int32 {
         defer { AdmissionDriver.releaseDirectory() }
+        // This changes the environment, so it comes before the logger starts its threads.
+        let rootPassword = Result { try RootPassword.take(config.rootPassword) }
         FileDescriptors.raiseLimit()
         // Check the thread limit before the logger is created, because the logger starts threads.
         let threads = Processors.current.count + Processors.fixedThreads
@@ -53,13 +55,16 @@ package enum Daemon {
         prepareForCrash(config, logger)
         let systemd = ServiceManager()
         do {
+            let rootPassword = try rootPassword.get()
             if ServiceChoice.of(config, in: PosixFileSystem(), logger: logger) == .proxy {
+                warnAboutRootPassword(ofProxy: config, logger)
                 let proxy = try await ProxyService(
                     starting: config, systemd: systemd, logger: logger)
                 return await proxy.runUntilStopped()
             }
             let member = try await MemberService(
-                starting: config, systemd: systemd, clock: clock, log: sink, logger: logger)
+                starting: config, rootPassword: rootPassword, systemd: systemd, clock: clock,
+                log: sink, logger: logger)
             return await member.runUntilStopped()
         } catch let restart as ProcessRestart {
             return restart.run(systemd: systemd, logger: logger)
@@ -100,6 +105,7 @@ package enum Daemon {
         logger.warning(
             "discovery cluster is full, falling back to proxy",
             metadata: ["fallback-proxy": "proxy", "error": "\(full)"])
+        warnAboutRootPassword(ofProxy: config, logger)
         do {
             let proxy = try await ProxyService(
                 starting: config, peerURLs: full.members.map(\.url.text), systemd: systemd,
@@ -108,6 +114,11 @@ package enum Daemon {
         } catch {
             return fail(error, systemd: systemd, logger: logger)
         }
+    }
+
+    private static func warnAboutRootPassword(ofProxy config: ServerConfig, _ logger: Logger) {
+        guard config.rootPassword != nil else { return }
+        logger.warning("ETCD_ROOT_PASSWORD has no effect on a proxy; set it on the members")
     }
 
     /// Reports why the startup has failed, and returns the exit code.
@@ -130,10 +141,14 @@ package enum Daemon {
             isInitialized: { data, wal in
                 (try? Bootstrap.hasWAL(
                     DataDirectory(root: data, walDirectory: wal), in: PosixFileSystem())) ?? true
-            }, invalidVariables: ProcessEnvironment.entries.filter { !$0.contains("=") },
+            },
+            invalidVariables: ProcessEnvironment.entries.filter {
+                !$0.utf8.contains(UInt8(ascii: "="))
+            },
             resolve: HostAddresses.resolve, sharesAuthority: SharedAuthority.exists,
             container: Platform.current == .host ? nil : MountedFiles())
         host.checkCertificates = MemberTLS.problems
+        host.checkRootPassword = RootPassword.problems
         return host
     }
 }

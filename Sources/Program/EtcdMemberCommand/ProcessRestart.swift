@@ -30,7 +30,8 @@ struct ProcessRestart: Error {
             guard let descriptor = Int32(name), descriptor > STDERR_FILENO else { continue }
             _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
         }
-        var variables = ProcessEnvironment.entries + systemd.passSocketsOn()
+        var variables =
+            ProcessEnvironment.entries + RootPassword.entriesForRestart + systemd.passSocketsOn()
         if ignoresForce, !Self.hasIgnoredForce { variables.append(Self.forcedEntry) }
         let environment = variables.map { strdup($0) } + [nil]
         let arguments = CommandLine.arguments.map { strdup($0) } + [nil]

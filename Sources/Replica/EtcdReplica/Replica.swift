@@ -36,6 +36,9 @@ package struct ReplicaConfiguration: Sendable {
     package var serverVersion: SemanticVersion
     /// Whether the member serves the v2 API.
     package var servesV2 = true
+    /// Whether `--enable-v2` is given. As in etcd, v3 authentication then does not protect the v2
+    /// keys, and a client certificate identifies a v2 user.
+    package var isV2Open = false
     /// Whether this member refuses snapshots until its Raft log has been found to match a leader's.
     package var refusesSnapshots = false
     /// A member with a higher value is preferred as leader.

@@ -44,7 +44,8 @@ package final class RequestHandler: Sendable {
         authLog = AuthLog(replica)
         proposer = Proposer(replica, access: access, consensus: consensus, peers: peers)
         reads = LocalReads(replica, proposer: proposer, apply: apply, pools: pools)
-        passwords = PasswordWork(auth: replica.v3.auth, pool: pools.passwords)
+        passwords = PasswordWork(
+            auth: replica.v3.auth, verified: access.verifiedPasswords, pool: pools.passwords)
         let quota = QuotaCheck(replica, proposer: proposer)
         kv = KVRequests(replica, proposer: proposer, access: access, reads: reads, quota: quota)
         watches = WatchRequests(replica, apply: apply)

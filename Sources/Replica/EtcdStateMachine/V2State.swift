@@ -28,6 +28,7 @@ package final class V2State: Sendable {
     private let writable = Atomic<Bool>(true)
     private let bareRequest = Atomic<UInt64>(0)
     private let keysEntry = Atomic<UInt64>(0)
+    private let usersChange = Atomic<UInt64>(0)
     private let lastExpiry = Locked<WallTime?>(nil)
     private let unreadable = Atomic<Bool>(false)
     private let lowered = Atomic<Bool>(false)
@@ -63,6 +64,17 @@ package final class V2State: Sendable {
     }
     func noteKeysEntry(at index: LogIndex) {
         keysEntry.store(index.rawValue, ordering: .sequentiallyConsistent)
+    }
+
+    /// The index of the last request for the v2 users, their roles or their switch.
+    package var lastUsersChange: LogIndex {
+        LogIndex(usersChange.load(ordering: .sequentiallyConsistent))
+    }
+    func noteChange(of path: Bytes, at index: LogIndex) {
+        guard path.count > 1, path[1] == UInt8(ascii: "2") else { return }
+        // The watches that check their permissions again must see the new state of the switch.
+        content.write { publishValues(of: $0) }
+        usersChange.store(index.rawValue, ordering: .sequentiallyConsistent)
     }
 
     /// Returns the time in the last entry that expires keys, unless it has been returned before.
@@ -163,10 +175,10 @@ package final class V2State: Sendable {
 
     /// Returns whether a request sets the TTL of an existing directory, as `updatedir` does.
     package func updatesDirectory(_ request: V2Request) -> Bool {
-        request.method == .put && request.previousExists == true && request.value.isEmpty
-            && request.previousIndex == 0 && request.previousValue.isEmpty
-            && content.read { $0.store.isDirectory(request.path) }
+        request.mayUpdateDirectory && isDirectory(request.path)
     }
+
+    package func isDirectory(_ path: Bytes) -> Bool { content.read { $0.store.isDirectory(path) } }
 
     /// Returns whether a request that writes a value may make the keys take more memory.
     package func grows(by request: V2Request) -> Bool {
@@ -292,5 +304,15 @@ package final class V2State: Sendable {
 extension V2State.Content {
     func rejectIfOutdated() throws(V2Error) {
         if let error = status.readError { throw V2Error(.raftInternal, cause: error) }
+    }
+}
+
+extension V2Request {
+    /// Whether the request has a condition on the value or the index of its key.
+    package var comparesPrevious: Bool { previousIndex > 0 || !previousValue.isEmpty }
+
+    /// Whether the request sets the TTL of a directory, if there is one at its path.
+    package var mayUpdateDirectory: Bool {
+        method == .put && previousExists == true && value.isEmpty && !comparesPrevious
     }
 }

@@ -37,6 +37,13 @@ package struct V2User: Sendable, Hashable {
         attachRootRole()
     }
 
+    /// The user's roles in their order, without duplicates. A record may list one role so often
+    /// that reading each copy would be costly.
+    package var distinctRoles: [Bytes] {
+        var seen: Set<Bytes> = []
+        return (roles ?? []).filter { seen.insert($0).inserted }
+    }
+
     package var isUpdate: Bool { !(grant ?? []).isEmpty || !(revoke ?? []).isEmpty }
 
     package mutating func attachRootRole() {

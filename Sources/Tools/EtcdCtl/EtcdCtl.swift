@@ -58,7 +58,7 @@ package struct EtcdCtl: Sendable {
                     + "Set ETCDCTL_API=2 for the whole script.\n"
             }
             return await v3.run(arguments)
-        case "2": return await v2.run(arguments)
+        case "2": return await v2.run(arguments, calledAs: calledAs)
         default:
             ToolOutput.writeError("unsupported API version \(version)\n")
             return ToolExit.failure

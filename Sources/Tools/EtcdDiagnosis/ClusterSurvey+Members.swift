@@ -206,6 +206,29 @@ extension ClusterSurvey {
         return (member, endpoint)
     }
 
+    /// Measures what the metrics of a member do not tell about its clients and its v2 keys.
+    func measureAccess(_ member: inout Measurements.Member) async {
+        if member.metrics?.latest.lockouts.isEmpty == false,
+            let page = await pages.get(
+                "/debug/lockouts", at: member.endpoint, token: settings.token)
+        {
+            member.lockouts = MetricsReading(String(buffer: page.body)).lockouts
+        }
+        // Error 100 means that the key does not exist, and so that the read was permitted.
+        guard member.runsEtcd,
+            await json("/v2/keys/_diagnose", at: member.endpoint)?["message"]?.text
+                == "Key not found"
+        else { return }
+        let client = connect([member.endpoint])
+        defer { client.close() }
+        // etcd checks for enabled authentication first, and compares no password for this name.
+        do throws(GRPCStatus) {
+            try await client.call(AuthenticateRequest(name: "", password: ""), timeout: timeout)
+        } catch {
+            member.hasOpenV2Keys = error.message.contains("authentication failed")
+        }
+    }
+
     private func measureHealth(_ member: inout Measurements.Member) async {
         member.healthError = member.status?.errors.joined(separator: "; ") ?? ""
         // Any other page comes from a proxy, or from a port that serves only gRPC.

@@ -206,6 +206,7 @@ struct ClusterSurvey: Sendable {
             guard let latest = after[place], let earlier = before[place] else { continue }
             found.members[place].metrics = MemberMetrics(
                 latest: latest, earlier: earlier, seconds: seconds)
+            await measureAccess(&found.members[place])
         }
         found.derivePeerViews()
         if let server { await measurePrefixes(client(of: server.endpoint), &found) }

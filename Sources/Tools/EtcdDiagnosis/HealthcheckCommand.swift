@@ -2,7 +2,6 @@
 
 package import CommandLineParser
 import EtcdConfig
-import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdNet
 import EtcdTLS
@@ -169,8 +168,10 @@ package enum HealthcheckCommand {
         guard presented.notBefore <= now, now <= presented.notAfter else {
             return .reported("its certificate has expired or is not yet valid")
         }
-        let socket = "unix://" + MemberWait.socketPath(host: url.host, port: Int(url.port))
-        return await ask(socket, query, TLSOptions(), on: loop)
+        let socket = LocalSocket(
+            url, dataDirectory: query.dataDirectory, trustsPort: query.trustsAnyServer)
+        let timeout = TimeAmount.milliseconds(Int64(clamping: query.timeoutMilliseconds))
+        return await socket.get(query.target, timeout: timeout, on: loop).map(verdict)
     }
 
     /// Returns the certificate that the member presents, without verifying it.
@@ -194,11 +195,10 @@ package enum HealthcheckCommand {
             return .unusableFiles("\(error)")
         }
         defer { client.shutdown() }
-        let target = query.isSerializable ? "/health?serializable=true" : "/health"
         let response: HTTPClientResponse
         do {
             response = try await client.execute(
-                HTTPClientRequest(origin: endpoint, target: target), on: loop,
+                HTTPClientRequest(origin: endpoint, target: query.target), on: loop,
                 timeout: .milliseconds(Int64(clamping: query.timeoutMilliseconds)),
                 maximumBody: maximumResponse
             ).get()
@@ -217,6 +217,10 @@ package enum HealthcheckCommand {
                 return isClosed ? .closed(text) : .unhealthy(text)
             }
         }
+        return verdict(of: response)
+    }
+
+    private static func verdict(of response: HTTPClientResponse) -> Verdict {
         let body = Bytes(Array(response.body.readableBytesView))
         let report = try? JSONValue.parse(body)
         if response.status == 200, report?["health"]?.text == "true" { return .healthy }

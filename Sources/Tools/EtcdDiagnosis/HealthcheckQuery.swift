@@ -22,6 +22,8 @@ struct HealthcheckQuery: Sendable, Hashable {
     /// A client URL of the local member, whose local socket may be asked if the member accepts none
     /// of its own certificates; `nil` if an endpoint or a certificate was given.
     var localURL: ConfigURL?
+    /// The data directory of the local member, whose owner may serve that socket.
+    var dataDirectory = ""
     /// The TLS flags that were given, although no endpoint uses TLS.
     var unusedFlags: [String] = []
     /// The values of the given TLS flags by their names.
@@ -89,6 +91,9 @@ struct HealthcheckQuery: Sendable, Hashable {
     private static func isHelp(_ word: String) -> Bool {
         ["-h", "--help", "-help"].contains(word)
     }
+
+    /// The path and the query of the request.
+    var target: String { isSerializable ? "/health?serializable=true" : "/health" }
 
     /// Reads the options of this command and returns the others, which are settings of a member.
     private mutating func takeOptions(_ arguments: [String]) throws(ValueError) -> [String] {
@@ -163,6 +168,7 @@ struct HealthcheckQuery: Sendable, Hashable {
         query.otherServerNames = member?.advertiseClientURLs.map(\.host) ?? []
         query.certificates = given.file.isEmpty ? member.map(Self.certificates) ?? [] : [given]
         query.localURL = member?.listenClientURLs.first { given.file.isEmpty && !$0.scheme.isUnix }
+        query.dataDirectory = member?.dataDirectory ?? ""
         return .query(query)
     }
 

@@ -76,6 +76,10 @@ struct Measurements: Sendable {
         var proposal = Probe.notTried
         /// Whether the command line of a member of etcd has `--force-new-cluster`.
         var hasForceFlag = false
+        /// Whether a member of etcd serves the v2 keys without credentials, but not the v3 keys.
+        var hasOpenV2Keys = false
+        /// The rejected calls with the addresses of their clients, which only root can read.
+        var lockouts: [MetricsReading.Lockout] = []
         /// Why `/health` reports an error; empty if the member is healthy.
         var healthError = ""
         /// Whether `/health` responded.

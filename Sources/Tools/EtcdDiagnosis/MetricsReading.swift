@@ -23,7 +23,7 @@ struct MetricsReading: Sendable {
         let reason: String
         var count = 0
         /// The address of the last client, and the time in seconds since 1970; `nil` if the client
-        /// has recovered.
+        /// has recovered. The address is empty in `/metrics`.
         var last: (client: String, time: Int)?
     }
 

@@ -75,21 +75,20 @@ struct WaitSurvey: Sendable {
 
     /// Asks the local socket of the member with this client URL why the member waits.
     ///
-    /// Any local user can create a socket of that name. The response is therefore accepted only if
-    /// the URL has an address of this machine, which is tested by binding to it.
+    /// A local process may advertise the URL of another machine. The response is therefore accepted
+    /// only if the URL has an address of this machine, which is tested by binding to it.
     private func askLocally(_ origin: String) async -> MemberWait? {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
         guard let url = try? ConfigURL(origin), !url.scheme.isUnix,
-            var wait = await ask([
-                "unix://" + MemberWait.socketPath(host: url.host, port: Int(url.port))
-            ]),
+            let response = await LocalSocket(url, trustsPort: true)
+                .get(MemberWait.path, timeout: Self.timeout, on: loop),
+            response.status == 200,
             let address = HostAddresses.resolve(url.host).first,
-            let bound = try? await DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            let bound = try? await DatagramBootstrap(group: loop)
                 .bind(to: SocketAddress(ipAddress: address, port: 0)).get()
         else { return nil }
         bound.close(promise: nil)
-        wait.reason += wait.reason.isEmpty ? "" : "; "
-        wait.reason += "read from a local socket that any user can create, so confirm it in the log"
-        return wait
+        return MemberWait(text: String(buffer: response.body)[...])
     }
 
     /// Asks the origins in order why their member waits, and returns the first response. Skips

@@ -38,6 +38,10 @@ package enum HelmHookCommand {
                 "Create this Secret with a peer certificate if it does not exist.",
                 placeholder: "NAME"),
             .text(
+                "password-secret",
+                "Provide this Secret, with a generated password of root if the cluster is new.",
+                placeholder: "NAME"),
+            .text(
                 "service-account",
                 "Directory with the token and the CA certificate for the Kubernetes API server.",
                 placeholder: "DIR"),
@@ -50,6 +54,7 @@ package enum HelmHookCommand {
             .text(
                 "peer-secret",
                 "create this secret with a certificate for the peers if it is missing"),
+            .text("password-secret", "provide this secret, with a password for a new cluster"),
             .text(
                 "service-account", "directory with the token and the CA for the API server",
                 initial: "/var/run/secrets/kubernetes.io/serviceaccount"),
@@ -67,7 +72,7 @@ package enum HelmHookCommand {
 }
 
 /// One run of the hook. It first checks that the new StatefulSet is safe to apply. Only then does
-/// it remove members, create the peer certificate and delete pods, as far as the change needs that.
+/// it create secrets, remove members and delete pods, as far as the change needs that.
 private struct HelmHook {
     /// How long a step is retried while it fails for the same reason. This is enough time for a pod
     /// to restart, or for a member to join.
@@ -76,6 +81,7 @@ private struct HelmHook {
 
     private let release: String
     private let generatedSecret: String?
+    private let passwordSecret: String?
     private let api: KubernetesAPI
     private let member: TargetMember
     /// The numbers of the pods whose members this run has removed from the cluster.
@@ -93,6 +99,8 @@ private struct HelmHook {
         }
         self.release = release
         generatedSecret = invocation.isGiven("peer-secret") ? invocation.text("peer-secret") : nil
+        passwordSecret =
+            invocation.isGiven("password-secret") ? invocation.text("password-secret") : nil
         api = try KubernetesAPI(
             namespace: namespace, account: invocation.text("service-account"), loop: loop)
     }
@@ -100,6 +108,9 @@ private struct HelmHook {
     mutating func run() async throws {
         try member.checkSettings()
         try await persist { try await $0.check() }
+        if let passwordSecret {
+            try await persist { try await $0.providePassword(in: passwordSecret) }
+        }
         try await persist { try await $0.shrink() }
         if let generatedSecret {
             // The clock of another node may be behind.
@@ -153,7 +164,20 @@ private struct HelmHook {
                     + "\(name) needs is missing. Create the secret first")
         }
         for pod in change.podsWithOtherCertificate { try await member.checkPeer(pod.name) }
+        if let pod = change.podWithOtherPassword { try await member.checkPassword(on: pod.number) }
         try change.checkQuorum()
+    }
+
+    /// Gives a new cluster a password, and lets the pods of an existing cluster start without one.
+    private func providePassword(in secret: String) async throws(Objection) {
+        let stored = try await api.password(in: secret)
+        let change = try await api.change(to: member.target, release: release)
+        guard let password = try change.password(replacing: stored) else { return }
+        try await api.store(password, in: secret, replacing: stored != nil)
+        ToolOutput.write(
+            password == .generated
+                ? "generated the password of root in the secret \(secret)\n"
+                : "the cluster exists already, so its authentication stays as it is\n")
     }
 
     /// Removes from the cluster the members whose pods a lower `replicaCount` will delete.

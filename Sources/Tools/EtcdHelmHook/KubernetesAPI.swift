@@ -75,6 +75,25 @@ struct KubernetesAPI: Sendable {
                 """)
     }
 
+    /// Returns the content of the secret with the generated password; `nil` if it does not exist.
+    func password(in name: String) async throws(Objection) -> RootPassword? {
+        try await send("api/v1", "secrets/\(name)").map {
+            $0["data"]?[RootPassword.key]?.text?.isEmpty == false ? .generated : .empty
+        }
+    }
+
+    /// Creates or replaces the secret with the generated password. Like the secret with the
+    /// certificate, it has no labels.
+    func store(_ password: RootPassword, in name: String, replacing: Bool) async throws(Objection) {
+        let stored = try await send(
+            "api/v1", replacing ? "secrets/\(name)" : "secrets", method: replacing ? "PUT" : "POST",
+            body: """
+                {"metadata": {"name": \(JSONValue.quoted(name))},
+                 "stringData": {"\(RootPassword.key)": "\(password.makeText())"}}
+                """)
+        if stored == nil { throw Objection(.temporary, "the secret \(name) has just changed") }
+    }
+
     func deletePod(_ name: String) async throws(Objection) {
         _ = try await send("api/v1", "pods/\(name)", method: "DELETE")
     }

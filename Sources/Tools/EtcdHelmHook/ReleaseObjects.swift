@@ -19,6 +19,8 @@ struct PodSettings: Sendable {
     var indirectVariables: Set<String> = []
     /// The name of the secret with the peer certificate; `nil` if the peers do not use TLS.
     var peerSecret: String?
+    /// The name of the secret with the password of root; `nil` if the pod mounts none.
+    var authSecret: String?
     /// The mounts at, above and below the data directory, as `VOLUME/SUBPATH:PATH`.
     var dataMounts: [String] = []
     /// Whether the data volume is an `emptyDir`, which is deleted together with the pod.
@@ -46,6 +48,10 @@ struct MemberSet: Sendable {
     /// is no parent chart, or if an older chart made the StatefulSet.
     var subchart: String?
     var template = PodSettings()
+    /// The time of its creation, as a text that sorts by time.
+    var created = ""
+    /// Whether its spec has changed since its creation.
+    var wasUpdated = false
 
     func pod(_ number: Int) -> String { "\(name)-\(number)" }
 
@@ -66,6 +72,8 @@ struct Pod: Sendable {
     /// Whether the pod's member has exited because it was removed from the cluster.
     var isRemoved = false
     var settings = PodSettings()
+    /// Whether the member's container runs, or has run.
+    var hasStarted = false
 
     var name: String { "\(owner)-\(number)" }
 }
@@ -75,6 +83,11 @@ struct Claim: Sendable {
     var name: String
     /// Whether the claim's labels name another Helm chart, such as Bitnami's.
     var isForeign = false
+    /// Whether the claim's labels name any chart, as they do unless an operator has prepared it.
+    var isFromChart = true
+    var isTerminating = false
+    /// The time of its creation, as a text that sorts by time.
+    var created = ""
 }
 
 // MARK: From JSON
@@ -101,6 +114,7 @@ extension PodSettings {
         }
         let volumes = pod?["spec"]?["volumes"]
         peerSecret = volumes?.element(named: "peer")?["secret"]?["secretName"]?.text
+        authSecret = volumes?.element(named: "auth")?["secret"]?["secretName"]?.text
         isEphemeral = volumes?.element(named: "data")?["emptyDir"] != nil
     }
 }
@@ -123,7 +137,9 @@ extension MemberSet {
             restore: annotations?["etcd-swift/restore"]?.text,
             claims: annotations?["etcd-swift/claims"]?.text,
             subchart: annotations?["etcd-swift/subchart"]?.text,
-            template: PodSettings(object["spec"]?["template"]))
+            template: PodSettings(object["spec"]?["template"]),
+            created: object["metadata"]?["creationTimestamp"]?.text ?? "",
+            wasUpdated: object["metadata"]?["generation"]?.unsigned ?? 0 > 1)
     }
 }
 
@@ -147,15 +163,20 @@ extension Pod {
             isReady: isReady == true && !isTerminating,
             isTerminating: isTerminating,
             isRemoved: isReady != true && end?["exitCode"]?.unsigned == Self.removedExitCode,
-            settings: PodSettings(object))
+            settings: PodSettings(object),
+            hasStarted: isReady == true || end != nil || status?["state"]?["running"] != nil)
     }
 }
 
 extension Claim {
     init(_ object: JSONValue) {
+        let metadata = object["metadata"]
+        let isOurs = metadata?["labels"]?.namesThisChart
         self.init(
-            name: object["metadata"]?["name"]?.text ?? "",
-            isForeign: object["metadata"]?["labels"]?.namesThisChart == false)
+            name: metadata?["name"]?.text ?? "", isForeign: isOurs == false,
+            isFromChart: isOurs != nil,
+            isTerminating: metadata?["deletionTimestamp"]?.text != nil,
+            created: metadata?["creationTimestamp"]?.text ?? "")
     }
 }
 

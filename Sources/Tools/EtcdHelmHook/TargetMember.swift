@@ -1,5 +1,6 @@
 //  Checks the settings of the new pods, and uses them to connect to the running members.
 
+import CommandLineParser
 import EtcdClient
 import EtcdConfig
 import EtcdHTTPClient
@@ -17,6 +18,7 @@ struct TargetMember: Sendable {
     private static let timeout = TimeAmount.seconds(10)
     /// Where the chart mounts secrets.
     private static let secrets = ["auth", "client", "peer"].map { "/etc/etcd-swift/\($0)/" }
+    private static let passwordFile = "/etc/etcd-swift/auth/password"
 
     let target: MemberSet
     let loop: any EventLoop
@@ -58,8 +60,6 @@ struct TargetMember: Sendable {
         for name in variables.keys {
             environment[name] = target.template.value(name, in: target.pod(0))
         }
-        // This variable is for the image's entrypoint script, and is not a setting of the member.
-        environment["ETCD_ROOT_PASSWORD_FILE"] = nil
         let outcome = ConfigLoader.load(
             arguments: [], environment: environment, readFile: { _ in [] }, for: .check)
         if case .report(let text, let exitCode) = outcome, exitCode != 0 {
@@ -91,30 +91,32 @@ struct TargetMember: Sendable {
         }
     }
 
-    /// Sends a request to the member in the pod with this number. Authenticates with the
-    /// credentials that members use to join (`ETCD_JOIN_USER`), if there are any.
+    /// Throws if the running member in the pod with this number needs another password than the
+    /// new settings have. Other failures prove nothing, because the change may also replace the TLS
+    /// settings, or its secret may not exist yet.
+    func checkPassword(on number: Int) async throws(Objection) {
+        guard !target.template.indirectVariables.contains("ETCD_JOIN_USER") else { return }
+        do {
+            _ = try await send(AuthUserListRequest(), to: target.pod(number))
+        } catch {
+            guard let reason = (error as? GRPCStatus)?.message,
+                reason.contains("authentication failed") || reason.contains("user name is empty")
+            else { return }
+            throw Objection(
+                .final,
+                "the cluster has authentication, and the new values lack its password, so no "
+                    + "member could join: \(reason). Keep the previous auth values; see "
+                    + "kubernetes.md#change-the-password")
+        }
+    }
+
+    /// Sends a request to the member in the pod with this number, in order to remove members.
     func call<Request: ClientRequest>(_ request: Request, on number: Int) async throws(Objection)
         -> Request.Response
     {
         let pod = target.pod(number)
         do {
-            var settings = ClientSettings(endpoints: [
-                target.template.value("ETCD_ADVERTISE_CLIENT_URLS", in: pod)
-            ])
-            settings.tls.trustedCAFile = variables["ETCDCTL_CACERT", default: ""]
-            settings.tls.clientCertificateFile = variables["ETCDCTL_CERT", default: ""]
-            settings.tls.clientKeyFile = variables["ETCDCTL_KEY", default: ""]
-            if let name = variables["ETCD_JOIN_USER"],
-                let file = variables["ETCD_JOIN_PASSWORD_FILE"]
-            {
-                var text = String(decoding: try PosixFileSystem().readToEnd(file), as: UTF8.self)
-                while text.last?.isNewline == true { text.removeLast() }
-                settings.user = ClientSettings.User(name: name, password: text)
-            }
-            let client = try Client(settings, loop: loop)
-            defer { client.close() }
-            try await client.logIn(until: .now() + Self.timeout)
-            return try await client.call(request, timeout: Self.timeout)
+            return try await send(request, to: pod)
         } catch {
             let reason = (error as? GRPCStatus)?.message ?? "\(error)"
             throw Objection(
@@ -122,5 +124,39 @@ struct TargetMember: Sendable {
                 "cannot remove members through \(pod): \(reason). Check that the cluster "
                     + "has a quorum, and that this upgrade does not also change auth or tls")
         }
+    }
+
+    /// Sends a request with the credentials that members use to join, if there are any.
+    private func send<Request: ClientRequest>(_ request: Request, to pod: String) async throws
+        -> Request.Response
+    {
+        var settings = ClientSettings(endpoints: [
+            target.template.value("ETCD_ADVERTISE_CLIENT_URLS", in: pod)
+        ])
+        settings.tls.trustedCAFile = variables["ETCDCTL_CACERT", default: ""]
+        settings.tls.clientCertificateFile = variables["ETCDCTL_CERT", default: ""]
+        settings.tls.clientKeyFile = variables["ETCDCTL_KEY", default: ""]
+        if let (name, file) = joinUser {
+            do {
+                let password = try PasswordText.read(file: try PosixFileSystem().readToEnd(file))
+                settings.user = ClientSettings.User(name: name, password: password)
+            } catch {
+                throw ValueError("cannot use the password in \(file): \(error)")
+            }
+        }
+        let client = try Client(settings, loop: loop)
+        defer { client.close() }
+        try await client.logIn(until: .now() + Self.timeout)
+        return try await client.call(request, timeout: Self.timeout)
+    }
+
+    /// The user with which members join, and the file with its password. For a generated password,
+    /// a pod sets these variables only when it starts.
+    private var joinUser: (name: String, file: String)? {
+        if let name = variables["ETCD_JOIN_USER"], let file = variables["ETCD_JOIN_PASSWORD_FILE"] {
+            return (name, file)
+        }
+        let generated = try? PosixFileSystem().readToEnd(Self.passwordFile)
+        return generated?.isEmpty == false ? ("root", Self.passwordFile) : nil
     }
 }

@@ -138,21 +138,18 @@ package enum ClientFlags {
         return options
     }
 
-    /// Returns the credentials, or `nil` if the name or the password is empty. May prompt for the
-    /// password.
+    /// Returns the credentials, or `nil` without a user. May prompt for the password. An empty
+    /// password is sent like any other, so that the command does not run under another identity.
     ///
     /// - Parameter given: `NAME`, or `NAME:PASSWORD` if `password` is empty.
     package static func user(
-        _ given: String, password: String
+        _ given: String, password: String = ""
     ) throws(ToolError) -> ClientSettings.User? {
         if given.isEmpty { return nil }
-        if !password.isEmpty { return ClientSettings.User(name: given, password: password) }
-        if let colon = given.firstIndex(of: ":") {
-            let password = String(given[given.index(after: colon)...])
-            return password.isEmpty
-                ? nil : ClientSettings.User(name: String(given[..<colon]), password: password)
+        let (name, text) = password.isEmpty ? PasswordText.split(given) : (given, password)
+        guard let text else {
+            return ClientSettings.User(name: name, password: try PasswordInput.prompt("Password: "))
         }
-        let typed = ToolInput.password("Password: ")
-        return typed.isEmpty ? nil : ClientSettings.User(name: given, password: typed)
+        return ClientSettings.User(name: name, password: try PasswordInput.given(text))
     }
 }

@@ -1,10 +1,10 @@
-//  Reads the HTTP pages of a client port, such as `/metrics` and `/health`. They need no
-//  authentication.
+//  Reads the HTTP pages of a client port, such as `/metrics` and `/health`.
 
 package import EtcdClient
 package import EtcdHTTPClient
 package import EtcdTLS
 package import NIOCore
+import NIOHTTP1
 import NIOPosix
 
 /// An HTTP client that uses the certificates and proxies of `ClientSettings`. Callable from any
@@ -27,9 +27,14 @@ package struct ClientPages: Sendable {
     }
 
     /// Returns the response, whatever its status; `nil` if the request fails or times out.
-    package func get(_ target: String, at endpoint: String) async -> HTTPClientResponse? {
+    ///
+    /// - Parameter token: for a page that needs authentication.
+    package func get(_ target: String, at endpoint: String, token: String = "") async
+        -> HTTPClientResponse?
+    {
         let origin = settings.origin(endpoint)
-        var request = HTTPClientRequest(origin: origin, target: target)
+        var request = HTTPClientRequest(
+            origin: origin, target: target, headers: token.isEmpty ? [:] : ["Authorization": token])
         request.proxy = try? settings.connection.proxies.proxy(for: origin)
         return try? await http.execute(
             request, on: loop, timeout: timeout, maximumBody: Self.bytesMax

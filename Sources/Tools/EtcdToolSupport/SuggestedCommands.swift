@@ -16,7 +16,7 @@ extension ToolInvocation {
         let names = ["endpoints", "discovery-srv", "cacert", "cert", "key", "user"]
         return names.filter { isGiven($0) && !words.contains("--\($0) ") }.map { name in
             var value = Secrets.hidden(in: text(name))
-            if name == "user" { value = String(text(name).prefix { $0 != ":" }) }
+            if name == "user" { value = PasswordText.split(text(name)).name }
             if name == "endpoints", let endpoint { value = endpoint }
             return " --\(name) \(Bytes(value).shellText)"
         }.joined()
@@ -54,6 +54,7 @@ extension Bytes {
                 || (0x61...0x7A).contains(byte) || "/._-:@,".utf8.contains(byte)
         }
         if isPlain, !text.isEmpty { return text }
-        return "'" + text.replacing("'", with: "'\\''") + "'"
+        // Not by `Character`, because a quote and a combining mark would form one.
+        return "'" + text.unicodeScalars.map { $0 == "'" ? "'\\''" : String($0) }.joined() + "'"
     }
 }

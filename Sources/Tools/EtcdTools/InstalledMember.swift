@@ -31,6 +31,8 @@ package struct InstalledMember {
     private(set) var machineSettings: MemberSettings?
     /// Why the settings cannot be read. It stops only commands that need them.
     private(set) var problem: ToolError?
+    /// Why this user may not read the member's settings, and has only the variables.
+    private(set) var denial: String?
     private let invocation: ToolInvocation
 
     package init(_ invocation: ToolInvocation) throws(ToolError) {
@@ -39,21 +41,28 @@ package struct InstalledMember {
         if given == nil, invocation.isEtcdTool { return }
         let environment = ProcessEnvironment.variables.filter { !$0.value.isEmpty }
         let isHost = Platform.current == .host
-        do {
-            var file = given ?? environment["ETCD_CONFIG_FILE"]
-            let service = isHost ? try Self.service(reading: file) : nil
-            if file == nil, isHost, access(MemberSettings.packagedFile, R_OK) == 0 {
-                file = MemberSettings.packagedFile
-            }
-            machineSettings = try MemberSettings(
-                file: service == nil ? file : nil, service: service, environment: environment,
+        func read(_ file: String?, _ service: ServiceUnit?) throws -> MemberSettings {
+            try MemberSettings(
+                file: file, service: service, environment: environment,
                 readFile: PosixFileSystem().readToEnd,
                 host: ConfigHost(
                     defaultAddress: HostAddresses.ofDefaultRoute, isInitialized: { _, _ in true },
                     container: isHost ? nil : MountedFiles()))
+        }
+        do {
+            var file = given ?? environment["ETCD_CONFIG_FILE"]
+            let service = isHost ? try Self.service(reading: file) : nil
+            if file == nil, isHost, access(MemberSettings.packagedFile, F_OK) == 0 {
+                file = MemberSettings.packagedFile
+            }
+            do {
+                machineSettings = try read(service == nil ? file : nil, service)
+            } catch let error as FileError where given == nil && error.kind == .permissionDenied {
+                // A user who may not read the member's settings works with their own.
+                denial = ToolError(error).message
+                machineSettings = try read(nil, nil)
+            }
         } catch {
-            // A user who may not read the member's settings works with their own.
-            if given == nil, (error as? FileError)?.kind == .permissionDenied { return }
             let reason = ToolError(any: error).message
             problem = ToolError("cannot use the member's configuration: \(reason)")
             if given != nil, let problem { throw problem }

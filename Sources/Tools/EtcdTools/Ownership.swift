@@ -9,13 +9,13 @@ import RuntimeCore
 import RuntimePosix
 
 /// The user and the group that own a file.
-struct Ownership {
+package struct Ownership {
     /// The places of packaged configuration files, with the user of each package's service.
     private static let packages = [
         "/etc/etcd-swift/": "etcd-swift", "/etc/default/etcd": "etcd", "/etc/etcd/": "etcd",
     ]
 
-    private let user: uid_t
+    package let user: UInt32
     private let group: gid_t
 
     /// Returns the owner for a restored data directory: the first candidate that is not root, who
@@ -33,7 +33,7 @@ struct Ownership {
         return candidates.compactMap(\.self).first { $0.user != 0 }
     }
 
-    private init?(user name: String) {
+    package init?(user name: String) {
         // The static program cannot load the modules that `getpwnam` needs.
         let table = String(
             decoding: (try? PosixFileSystem().readToEnd("/etc/passwd")) ?? [], as: UTF8.self)
@@ -47,7 +47,7 @@ struct Ownership {
         self.group = group
     }
 
-    private init?(of path: String) {
+    package init?(of path: String) {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
         user = status.st_uid

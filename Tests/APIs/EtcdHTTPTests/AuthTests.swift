@@ -199,7 +199,7 @@ struct AuthTests {
         for target in ["/v2/keys/k/a", "/v2/auth/users"] {
             #expect(implicit.send("GET", target, isTLS: true, commonName: "root").status == 401)
         }
-        let fixture = Fixture(settings: HTTPRouter.Settings(isV2Open: true))
+        let fixture = Fixture(isV2Open: true)
         try fixture.enableAuth()
         func status(_ name: String?, _ target: String) -> Int? {
             let response = fixture.send("GET", target, isTLS: true, commonName: name)
@@ -214,6 +214,26 @@ struct AuthTests {
         #expect(status("ghost", "/v2/keys/x") == 404)
         #expect(status("../users/u", "/v2/auth/users") == 401)
         #expect(status(nil, "/v2/auth/users") == 401)
+    }
+
+    @Test("the hash of a v2 password is not enough to make a token for a snapshot")
+    func tokens() throws {
+        let fixture = Fixture()
+        try fixture.enableAuth()
+        #expect(try fixture.auth("GET", "/users", as: "root:rp").status == 200)
+        let access = fixture.handler.access
+        let hash = try #require(access.v2RootHash(of: V2User.root))
+        for (password, error) in [("rp", nil), ("guess", ServerError.needsV2Root)] {
+            let token = V2Token(
+                user: V2User.root, password: Bytes(password), key: hash, now: ManualClock.start.wall
+            )
+            #expect(access.denial(.database, CallContext(token: token.text)) == error)
+        }
+        let ticket = CallContext(token: access.joinTicket())
+        #expect(access.denial(.peerURL, ticket) == nil)
+        #expect(access.denial(.database, ticket) == .needsV2Root)
+        let foreign = CallContext(token: Fixture().handler.access.joinTicket())
+        #expect(access.denial(.peerURL, foreign) == .needsV2Root)
     }
 
     @Test("the v3 gateway ignores names in certificates, and reports that")

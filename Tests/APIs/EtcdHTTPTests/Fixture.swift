@@ -58,14 +58,17 @@ final class Fixture {
         surface: HTTPRouter.Surface = .clients, version: String? = "3.7.0",
         serverVersion: SemanticVersion = .etcd37,
         background: any BackgroundPool = ImmediatePool(),
-        gateway: (any HTTPHandler)? = nil, console: ConsoleSettings? = nil
+        gateway: (any HTTPHandler)? = nil, console: ConsoleSettings? = nil,
+        isV2Open: Bool = false
     ) {
         let member = Member(
             id: 0x2a, peerURLs: ["http://h:2380"], name: "ref", clientURLs: ["http://h:2379"])
+        var configuration = ReplicaConfiguration(
+            name: "ref", clientURLs: member.clientURLs, maxRequestBytes: 1 << 20,
+            strictReconfigCheck: false, serverVersion: serverVersion)
+        configuration.isV2Open = isV2Open
         let replica = Replica(
-            configuration: ReplicaConfiguration(
-                name: "ref", clientURLs: member.clientURLs, maxRequestBytes: 1 << 20,
-                strictReconfigCheck: false, serverVersion: serverVersion),
+            configuration: configuration,
             localID: 0x2a, clusterID: 0xc1, snapshot: SnapshotMetadata(index: 0, term: 0),
             v2State: v2State, v3: v3.views, cluster: Cluster(members: [member], version: version),
             clock: ManualClock(), logger: .silent)

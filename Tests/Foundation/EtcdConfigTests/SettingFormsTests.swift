@@ -126,7 +126,11 @@ struct SettingFormsTests {
     @Test("can have its default value without an error or warning", arguments: Setting.all)
     func standard(_ setting: Setting) {
         if setting.standard.contains("${") { return }
-        let (text, _) = check(["--\(setting.name)=\(setting.standard)"])
+        // A flag cannot be given as unset, but a variable can.
+        let (text, _) =
+            setting.kind == .bool && setting.standard.isEmpty
+            ? check(["--config-file=/c"], files: ["/c": "\(setting.variable)=\"\""])
+            : check(["--\(setting.name)=\(setting.standard)"])
         #expect(!text.contains("has no effect") && !text.contains("release"), "\(text)")
     }
 }

@@ -238,6 +238,7 @@ def test_authentication(start, visit):
     put(member, "/public/a", "one")
     put(member, "/secret", "two")
     member.put("/older", "three")
+    member.put("/public/b", "four")
     for path, fields in [
             ("role/add", {"name": "public"}),
             ("role/grant", {"name": "public", "perm": {
@@ -262,11 +263,16 @@ def test_authentication(start, visit):
     page.wait("document.querySelector('.detail pre').textContent == 'one'")
     # Read-only is the default.
     assert "New key" not in page.evaluate("document.body.innerText")
+    page.click("v2 keys")
+    page.wait_text("Insufficient credentials")
+    page.click("/public/")
+    page.wait_text("four")
     page.click("Log out")
     log_in(page, "root", "r")
+    page.click("Keys")
     page.click("All keys")
     page.wait_text("/secret")
-    page.click("v2 keys")
+    page.evaluate("location.hash = '#v2:/'")
     page.wait_text("three")
     page.click("Overview")
     wait_for_no_findings(page)

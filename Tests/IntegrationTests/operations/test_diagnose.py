@@ -350,7 +350,11 @@ def test_v2_keys_and_clients_that_are_locked_out(start):
     found = {each["summary"].split()[5]: each for each in report["findings"] if each["name"] == "clients-locked-out"}
     assert {method: each["evidence"].split(",")[0] for method, each in found.items()} == {
         "Status": "300 calls", "MemberList": "1 call", "Compact": "1 call", "Txn": "1 call"}
-    assert "from 127.0.0.1" in found["Status"]["evidence"] and "the role root" in found["Compact"]["step"]
+    assert "from 127.0.0.1" in found["Status"]["evidence"]
+    for each in found.values():
+        assert each["severity"] == "note" and not re.search("grant|give|root", each["step"]), each
+    assert b"127.0.0.1" not in member.request("GET", "/metrics").body
+    assert "from 127.0.0.1" not in str(diagnosis.report("--endpoints", member.client, "--user", "app:secret"))
     assert member.log().count('"method":"Status"') == 1
     assert report["v2Keys"] == 3 and 30_000 < report["v2Bytes"] < 32_000
 

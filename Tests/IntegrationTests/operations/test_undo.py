@@ -210,7 +210,7 @@ def test_undo(either):
                        "1 day 10 minutes ago", "2001-01-01T00:00+0530", "2001-01-01T00:00:00-0800"):
             assert "available is revision 1" in undo(either, "/p/", "--to", target, "-y", code=1).stderr
         assert client.get("/q").header.revision == last
-        undo(either, "/p/", "--to", old, data="y\n")
+        undo(either, "/p/", "--to", old, data="y")
         assert state(client, "/") == {"/p/same": "old", "/p/changed": "old", "/p/deleted": "old",
                                       "/p/live": "service", "/q": "new"}
         ctl(either, "compaction", last)

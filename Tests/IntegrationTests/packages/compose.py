@@ -59,7 +59,7 @@ class Compose:
 
     def ports(self, name):
         """Returns the published ports, each as the port of the host and that of the container."""
-        return [tuple(int(port) for port in text.split(":"))
+        return [tuple(int(port) for port in text.split(":")[-2:])
                 for text in self.services[name].get("ports", ())]
 
     def up(self, as_stack=False):

@@ -1,8 +1,9 @@
 """Runs the pods of a rendered chart as containers of `image_engine`, with their variables, volumes,
 secrets, security context and probes. Each start has a new address, and the pod's name leads to the
 previous one, or to none, until the test publishes it. A container that exits is not restarted. A hook's
-pod sees the other pods in a small API server, and can delete them."""
+pod sees the other pods in a small API server, can delete them, and can create secrets."""
 
+import base64
 import itertools
 import json
 import os
@@ -22,7 +23,7 @@ HOSTS_BYTES = 2048
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 # Responds with the file that has the name of the resource.
 API_SERVER = """
-import http.server, pathlib, ssl, sys
+import http.server, json, pathlib, ssl, sys
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         file = pathlib.Path(sys.argv[1], self.path.split("?")[0].split("/")[-1])
@@ -34,6 +35,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_DELETE(self):
         pathlib.Path(sys.argv[1], "deleted-" + self.path.split("-")[-1]).touch()
         self.do_GET()
+    def do_POST(self):
+        secret = self.rfile.read(int(self.headers["Content-Length"]))
+        pathlib.Path(sys.argv[1], "created-" + json.loads(secret)["metadata"]["name"]).write_bytes(secret)
+        self.send_response(201)
+        self.send_header("Content-Length", len(secret))
+        self.end_headers()
+        self.wfile.write(secret)
     def log_message(self, *_):
         pass
 server = http.server.HTTPServer(("", 443), Handler)
@@ -119,10 +127,12 @@ class Kubelet:
             place.chmod(0o2775)
             return place
         secret = volume["secret"]
-        texts = self.secrets[secret["secretName"]]
         place = self.directory / f"secret-{len(self.containers)}-{volume['name']}"
         place.mkdir()
         place.chmod(0o755)
+        if secret.get("optional") and secret["secretName"] not in self.secrets:
+            return place
+        texts = self.secrets[secret["secretName"]]
         for item in secret.get("items") or [{"key": key, "path": key} for key in texts]:
             file = place / item["path"]
             file.write_text(texts[item["key"]])
@@ -193,8 +203,11 @@ class Kubelet:
                     self.pods[number].engine.poll() is None and self.passes(number, "readiness"))}],
                                    "containerStatuses": [{"name": "etcd", "state": self._state(number)}]}}
                 for number, pod in self.specs.items() if number in self.pods]
-        files = {"statefulsets": json.dumps({"items": [self.stateful_set]}), "pods": json.dumps({"items": pods}),
-                 "token": "token", "ca.crt": pathlib.Path(ca.cert).read_text()}
+        files = {"statefulsets": json.dumps({"items": [self.stateful_set] if self.stateful_set else []}),
+                 "pods": json.dumps({"items": pods}), "token": "token", "ca.crt": pathlib.Path(ca.cert).read_text()}
+        for name, texts in self.secrets.items():
+            data = {key: base64.b64encode(text.encode()).decode() for key, text in texts.items()}
+            files[name] = json.dumps({"data": data})
         for name, text in files.items():
             (place / name).write_text(text)
             (place / name).chmod(0o644)
@@ -208,6 +221,8 @@ class Kubelet:
                 code = container.engine.wait(job["spec"]["activeDeadlineSeconds"])
             finally:
                 server.kill()
+        for file in place.glob("created-*"):
+            self.secrets.setdefault(file.name.removeprefix("created-"), json.loads(file.read_text())["stringData"])
         for file in place.glob("deleted-*"):
             self.delete(int(file.name.split("-")[1]))
         return code, container.log()

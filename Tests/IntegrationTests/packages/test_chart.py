@@ -1,6 +1,7 @@
 """The Helm chart: its values, its acceptance by a real API server, and the life of its pods, which run
 the image in namespaces (kubelet.py). No controller, scheduler or kubelet of Kubernetes takes part."""
 
+import base64
 import concurrent.futures
 import contextlib
 import http.client
@@ -36,6 +37,8 @@ DOMAIN = "shop-etcd-headless.store.svc.cluster.local"
 PASSWORD = "s3cret"
 KEPT = {"kept": "value"}
 USERS = ["auth.existingSecret=root"]
+OPEN = "auth.generatePassword=false"
+GENERATED = "shop-etcd-generated-password"
 PEERS = "tls.peerSecret=peer"
 TLS = ["tls.clientSecret=client", PEERS]
 BACKUPS = ["backup.url=file:///backups", "backup.existingClaim=backups"]
@@ -68,9 +71,9 @@ def assert_shows(name, printed):
 
 def in_pod(node, name):
     """Runs a block of the manual that consists of `kubectl exec` commands, and compares its output."""
-    commands = re.findall(r"(?m)^kubectl exec etcd-(\d) -- etcdctl (.*)", documents.NAMED[name].commands)
+    commands = re.findall(r"(?m)^kubectl exec etcd-(\d) -- sh -c '(.*)'$", documents.NAMED[name].commands)
     assert len(commands) == len(documents.NAMED[name].commands.splitlines())
-    assert_shows(name, "".join(etcdctl(node, int(number), *words.split()) for number, words in commands))
+    assert_shows(name, "".join(until_success(node, int(number), "sh", "-c", script) for number, script in commands))
 
 
 def tool(name):
@@ -143,6 +146,7 @@ def test_version_is_that_of_the_program():
     ("env.ETCD_FORCE_NEW_CLUSTER=true", "split the cluster"),
     ("env.ETCD_INITIAL_CLUSTER_STATE=new", "a second cluster"),
     ("hook.enabled=false", "tls.peerAuto=false"),
+    (f"hook.enabled=false,{PEERS}", "nothing generates the password"),
     ("replicaCount=0", "replicaCount"),
     ("fullnameOverride=" + "a" * 53, "at most 52"),
     ("tls.requireClientCertificates=true", "needs tls.clientSecret"),
@@ -162,7 +166,7 @@ def test_invalid_value(value, complaint):
 
 def test_result_does_not_vary():
     """Argo CD renders the chart again and again, without `lookup`."""
-    assert render() == render()
+    assert render() == render() == render(options=["--is-upgrade"])
 
 
 def test_values_without_hook_need_only_their_secret(tmp_path):
@@ -170,7 +174,13 @@ def test_values_without_hook_need_only_their_secret(tmp_path):
     objects = render(options=["-f", tmp_path / "values"])
     assert {item["kind"] for item in objects} == {"ConfigMap", "PodDisruptionBudget", "Service", "StatefulSet"}
     assert "helm.sh/hook" not in json.dumps(objects)
-    assert re.findall(r'"secretName": "(.*?)"', json.dumps(objects)) == ["etcd-peer"]
+    assert re.findall(r'"secretName": "(.*?)"', json.dumps(objects)) == ["etcd-root", "etcd-peer"]
+
+
+@pytest.mark.parametrize("value", [OPEN, *USERS, "env.ETCD_ROOT_PASSWORD_FILE=/extra/password",
+                                   "extraEnvVars[0].name=ETCD_ROOT_PASSWORD,extraEnvVars[0].valueFrom.secretKeyRef.name=a"])
+def test_own_choice_replaces_the_generated_password(value):
+    assert GENERATED not in json.dumps(render(value))
 
 
 def test_notes_explain_pods_that_wait_for_the_hook():
@@ -241,7 +251,7 @@ def test_usual_values_take_effect():
 
 def test_tools_use_the_directories_of_the_members():
     objects = render(*BACKUPS, "restore.from=/backups/a.db", "env.ETCD_DATA_DIR=/var/lib/etcd/other",
-                     "env.ETCD_WAL_DIR=/var/lib/etcd/log", "hook.enabled=false", PEERS)
+                     "env.ETCD_WAL_DIR=/var/lib/etcd/log", "hook.enabled=false", PEERS, OPEN)
     [members] = of_kind(objects, "StatefulSet")
     for container in [*members["spec"]["template"]["spec"]["initContainers"],
                       *(job["spec"]["template"]["spec"]["containers"][0] for job in of_kind(objects, "Job"))]:
@@ -265,8 +275,8 @@ def test_restore_jobs_get_the_store_settings_and_the_identity(url):
 
 def test_archive_and_restore_of_a_point_in_time():
     def arguments(index):
-        objects = render(PEERS, *BACKUPS, "hook.enabled=false", "restore.from=file:///backups", "restore.line=c6d2370f",
-                         options=[f"--set-json=restore.index={index}"])
+        objects = render(PEERS, OPEN, *BACKUPS, "hook.enabled=false", "restore.from=file:///backups",
+                         "restore.line=c6d2370f", options=[f"--set-json=restore.index={index}"])
         return set.intersection(*(set(job["spec"]["template"]["spec"]["containers"][0]["args"])
                                   for job in of_kind(objects, "Job")))
     shared = arguments(51200000)
@@ -373,8 +383,11 @@ class APIServer:
         *access, job = [item for item in objects if "helm.sh/hook" in item["metadata"].get("annotations", {})]
         for item in access:
             group = "api/v1" if item["apiVersion"] == "v1" else f"apis/{item['apiVersion']}"
-            status, text = self.request(f"/{group}/namespaces/{NAMESPACE}/{item['kind'].lower()}s", item)
-            assert status in (201, 409), text
+            path = f"/{group}/namespaces/{NAMESPACE}/{item['kind'].lower()}s"
+            status, text = self.request(path, item)
+            if status == 409:
+                status, text = self.request(f"{path}/{item['metadata']['name']}", item, "PUT")
+            assert status in (200, 201), text
         pod = job["spec"]["template"]["spec"]
         _, text = self.request(f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts/{pod['serviceAccountName']}/token",
                                {"spec": {}})
@@ -463,7 +476,7 @@ def test_api_server_accepts_the_chart_and_the_hook_guards_upgrades(server, tmp_p
     secrets = []
     for _ in range(2):
         succeeded(server.run_hook(render(), account))
-        secrets += [item["data"] for item in server.list("api/v1", "secrets")]
+        secrets += [item["data"] for item in server.list("api/v1", "secrets?fieldSelector=type=kubernetes.io/tls")]
     assert secrets == [secrets[0]] * 2 and set(secrets[0]) == {"tls.crt", "tls.key", "ca.crt"}
     assert "would not start" in refusal("env.ETCD_HEARTBEAT_INTERVAL=often")
 
@@ -571,18 +584,80 @@ def test_role_edit_installs_without_hook(server, tmp_path):
                            configuration=server.editor))
         assert [item["spec"]["replicas"] for item in server.list("apis/apps/v1", "statefulsets")] == [size] * 3
     for members in server.list("apis/apps/v1", "statefulsets"):
-        [name] = re.findall(r'"secretName": "(.*?)"', json.dumps(members["spec"]))
-        secret = json.loads(server.request(f"/api/v1/namespaces/{NAMESPACE}/secrets/{name}")[1])
-        assert set(secret["data"]) == {"tls.crt", "tls.key", "ca.crt"}
+        secrets = [json.loads(server.request(f"/api/v1/namespaces/{NAMESPACE}/secrets/{name}")[1])
+                   for name in re.findall(r'"secretName": "(.*?)"', json.dumps(members["spec"]))]
+        assert [set(secret["data"]) for secret in secrets] == [{"etcd-root-password"}, {"tls.crt", "tls.key", "ca.crt"}]
+
+
+@pytest.mark.alone
+def test_only_a_new_cluster_gets_a_password(server, tmp_path):
+    base = f"/api/v1/namespaces/{NAMESPACE}"
+
+    def run(*words, values=()):
+        return succeeded(helm(*words, "--no-hooks", values=values, configuration=server.configuration))
+
+    def synced(*values):
+        """Runs the hook as a templating tool renders it, and returns the password."""
+        succeeded(server.run_hook(render(*values), tmp_path))
+        data = json.loads(server.request(f"{base}/secrets/{GENERATED}")[1])["data"]
+        return base64.b64decode(data["etcd-root-password"]).decode()
+
+    def delete(path):
+        assert server.request(f"{base}/{path}", {"kind": "DeleteOptions"}, "DELETE")[0] == 200
+
+    def template():
+        return server.list("apis/apps/v1", "statefulsets")[0]["spec"]["template"]
+
+    # A release from a chart whose values have no generatePassword.
+    old = shutil.copytree(CHART, tmp_path / "old")
+    (old / "values.yaml").write_text(re.sub(r"  generatePassword: .*\n", "", (old / "values.yaml").read_text()))
+    run("install", RELEASE, old, values=[IMAGE, PEERS])
+    before, [members] = template(), server.list("apis/apps/v1", "statefulsets")
+    assert server.request(f"{base}/persistentvolumeclaims", {
+        "metadata": {"name": "data-shop-etcd-0", "labels": members["spec"]["selector"]["matchLabels"]},
+        "spec": members["spec"]["volumeClaimTemplates"][0]["spec"]})[0] == 201
+    for options, values in [(["--reuse-values"], []), ([], [IMAGE, PEERS]), ([], [IMAGE, PEERS, "hook.enabled=false"])]:
+        assert "Authentication is off" in run("upgrade", RELEASE, CHART, *options, values=values)
+        assert template() == before
+    assert synced(PEERS) == ""
+    # Only the claim tells of the earlier cluster.
+    run("uninstall", RELEASE)
+    delete(f"secrets/{GENERATED}")
+    assert "stays as it was" in run("install", RELEASE, CHART, "--dry-run=server", values=[IMAGE]).split("NOTES:")[1]
+    assert synced() == synced() == ""
+    delete("persistentvolumeclaims/data-shop-etcd-0")
+    password = synced()
+    assert re.fullmatch("[0-9a-f]{32}", password)
+    notes = run("install", RELEASE, CHART, values=[IMAGE])
+    command = re.search("kubectl .* get secret .*", notes)[0]
+    assert password == succeeded(harness.run(["sh", "-c", command], environment={
+        "PATH": f"{os.path.dirname(tool('kubectl'))}:{os.environ['PATH']}", "HOME": str(tmp_path),
+        "KUBECONFIG": str(server.configuration)}))
+    before = template()
+    run("upgrade", RELEASE, CHART, values=[IMAGE, "replicaCount=5"])
+    assert template() == before and synced("replicaCount=5") == password
+    delete(f"secrets/{GENERATED}")
+    assert f"{GENERATED} is missing" in server.run_hook(render("replicaCount=5"), tmp_path).stderr
+    run("uninstall", RELEASE)
+    restore = render("restore.from=s3://bucket/a.db", "fullnameOverride=restored")
+    assert "users of its backup" in server.run_hook(restore, tmp_path).stderr
+    # The pods of an installation without hooks wait for the secret.
+    run("install", RELEASE, CHART, values=[IMAGE])
+    assert synced() not in ("", password)
+    [rules] = [role["rules"] for role in of_kind(render(), "Role")]
+    assert [(rule["verbs"], rule.get("resourceNames")) for rule in rules if "secrets" in rule["resources"]] == [
+        (["create"], None), (["get", "update"], [GENERATED])]
 
 
 # The pods
 
 @pytest.fixture
 def node(image, closing, tmp_path):
-    """A kubelet with the secrets that USERS and TLS name, and `other` from a third CA."""
+    """A kubelet with the secrets that USERS and TLS name, `other` from a third CA, and the secret that the hook leaves
+    for a cluster without authentication."""
     made = closing(kubelet.Kubelet(image, tmp_path))
     made.secrets["root"] = {"etcd-root-password": PASSWORD}
+    made.secrets[GENERATED] = {"etcd-root-password": ""}
     for side in ("client", "peer", "other"):
         ca = tls_certs.CA(tmp_path, f"{side}-ca")
         pair = ca.leaf(side, san=f"DNS:*.{DOMAIN}", usage="serverAuth,clientAuth")
@@ -607,14 +682,22 @@ def bring_up(node, *numbers):
             node.wait_for(number, probe)
 
 
-def etcdctl(node, number, *words, as_root=False):
+def until_success(node, number, *words):
     """Runs a command in a pod until it succeeds, because an election may interrupt any of them."""
     def attempt():
-        done = node.pods[number].run("etcdctl", *[f"--user=root:{PASSWORD}"] * as_root, *words)
+        done = node.pods[number].run(*words)
         if done.returncode != 0:
             raise ValueError(done.stderr)
         return done
-    return harness.eventually(attempt, 60, f"etcdctl {words[0]}", 0.5).stdout
+    return harness.eventually(attempt, 60, " ".join(words), 0.5).stdout
+
+
+def password_of(node):
+    return node.secrets[GENERATED]["etcd-root-password"] or PASSWORD
+
+
+def etcdctl(node, number, *words, as_root=False):
+    return until_success(node, number, "etcdctl", *[f"--user=root:{password_of(node)}"] * as_root, *words)
 
 
 def recovered(node, writes, as_root=False, has_tls=False, peer_scheme="https", only=None):
@@ -624,7 +707,7 @@ def recovered(node, writes, as_root=False, has_tls=False, peer_scheme="https", o
                           client=f"{'https' if has_tls else 'http'}://{node.host(number)}:2379",
                           peer=f"{peer_scheme}://{node.host(number)}:2380") for number, pod in node.pods.items()]
     assert_recovered(members, writes, only=only, tls=grpc.ssl_channel_credentials(*files) if has_tls else None,
-                     user=("root", PASSWORD) if as_root else None)
+                     user=("root", password_of(node)) if as_root else None)
     listed = json.loads(etcdctl(node, 0, "member", "list", "-w", "json", as_root=as_root))["members"]
     return {member["name"]: member["ID"] for member in listed}
 
@@ -684,16 +767,19 @@ def test_growth_and_rolling_update_under_writes(node):
 
 @pytest.mark.long
 def test_shrinking_and_growing_again(node):
-    one, three = (render(*TLS, *USERS, f"replicaCount={size}") for size in (1, 3))
+    one, three = (render(*TLS, f"replicaCount={size}") for size in (1, 3))
+    node.secrets |= {GENERATED: node.secrets["root"], "wrong": {"etcd-root-password": "wrong"}}
     node.apply(three)
     bring_up(node, 0, 1, 2)
     etcdctl(node, 0, "put", "kept", "value", as_root=True)
     for value, reason in [("tls.peerSecret=other", "could not work with shop-etcd-0"),
                           ("extraVolumeMounts[0].name=tmp,extraVolumeMounts[0].mountPath=/var/lib/etcd/data",
                            "the mounts at the data directory"),
-                          ("clusterDomain=other", "could no longer reach each other")]:
-        code, log = node.run_hook(render(*TLS, *USERS, value))
+                          ("clusterDomain=other", "could no longer reach each other"),
+                          ("auth.existingSecret=wrong", "lack its password"), (OPEN, "lack its password")]:
+        code, log = node.run_hook(render(*TLS, value))
         assert code == 1 and reason in log, log
+    assert node.run_hook(render(*TLS, *USERS))[0] == 0
     code, log = node.run_hook(one)
     assert code == 0, log
     assert_shows("helm-shrink", log)
@@ -790,34 +876,36 @@ def test_scaling_without_hook(node, tmp_path):
     succeeded(harness.run(["sh", "-ec", f"cd {tmp_path}\n{certificate.split('kubectl')[0]}"]))
     node.secrets["etcd-peer"] = {
         key: (tmp_path / key.replace("ca.", "tls.")).read_text() for key in ("tls.crt", "tls.key", "ca.crt")}
+    node.secrets["etcd-root"] = node.secrets["root"]
     (tmp_path / "values").write_text(values)
     one, three = (render(f"replicaCount={size}", options=["-f", tmp_path / "values"]) for size in (1, 3))
     node.apply(three)
     bring_up(node, 0, 1, 2)
-    etcdctl(node, 0, "put", "kept", "value")
-    members = recovered(node, KEPT)
+    etcdctl(node, 0, "put", "kept", "value", as_root=True)
+    members = recovered(node, KEPT, as_root=True)
     for number in (2, 1):
-        etcdctl(node, 0, "member", "remove", f"{members[f'shop-etcd-{number}']:x}")
+        etcdctl(node, 0, "member", "remove", f"{members[f'shop-etcd-{number}']:x}", as_root=True)
         assert node.pods[number].engine.wait(60) == 3
     node.apply(one)
     for number in (2, 1):
         node.delete(number)
-    recovered(node, KEPT)
-    etcdctl(node, 0, "put", "alone", "value")
+    recovered(node, KEPT, as_root=True)
+    etcdctl(node, 0, "put", "alone", "value", as_root=True)
     node.apply(three)
     bring_up(node, 1, 2)
-    assert len(recovered(node, KEPT | {"alone": "value"}, only="")) == 3
+    assert len(recovered(node, KEPT | {"alone": "value"}, as_root=True, only="")) == 3
 
 
 @pytest.mark.long
 def test_two_lost_volumes(node):
     """Follows the steps of the manual."""
     recover = ["etcd-swift", "recover", "--data-dir", "/var/lib/etcd/data"]
+    node.secrets[GENERATED] = node.secrets["root"]
     node.apply(render(PEERS))
     bring_up(node, 0, 1, 2)
     in_pod(node, "helm-members")
     in_pod(node, "helm-put")
-    etcdctl(node, 1, "put", "kept", "value")
+    etcdctl(node, 1, "put", "kept", "value", as_root=True)
     for number in (0, 2):
         node.delete(number)
         node.delete_claim(number)
@@ -834,14 +922,18 @@ def test_two_lost_volumes(node):
     bring_up(node, 1)
     for number in (0, 2):
         node.wait_for(number, "readiness")
-    assert len(recovered(node, KEPT | {"message": "hello"})) == 3
+    assert len(recovered(node, KEPT | {"message": "hello"}, as_root=True)) == 3
     in_pod(node, "helm-members")
 
 
 @pytest.mark.parametrize("certificates", ["false", "true"], ids=["password", "client certificates"])
 @pytest.mark.long_except("password")
 def test_deleted_volume_with_tls_and_users(node, certificates):
-    node.apply(render(*TLS, *USERS, f"tls.requireClientCertificates={certificates}"))
+    objects = render(*TLS, f"tls.requireClientCertificates={certificates}")
+    del node.secrets[GENERATED]
+    code, log = node.run_hook(objects)
+    assert code == 0 and password_of(node) not in log, log
+    node.apply(objects)
     bring_up(node, 0, 1, 2)
     etcdctl(node, 0, "put", "kept", "value", as_root=True)
     before = recovered(node, KEPT, as_root=True, has_tls=True)
@@ -856,7 +948,7 @@ def test_deleted_volume_with_tls_and_users(node, certificates):
         assert done.returncode != 0
         return re.search("user name is empty|permission denied", done.stderr)
     harness.eventually(is_refused, 60, "the refusal of a client without the password")
-    assert not any(PASSWORD in container.log() for container in node.containers)
+    assert not any(password_of(node) in container.log() for container in node.containers)
 
 
 @pytest.mark.long
@@ -866,8 +958,6 @@ def test_restore_and_restart_of_all_pods(node):
     node.apply(render(PEERS, *BACKUPS, "replicaCount=1", "backup.interval=1s", "backup.retention=0",
                       f"backup.recipients={{{age_key()[1]},{recipient}}}"))
     bring_up(node, 0)
-    # The startup probe of a chart with users would keep this member out of the service.
-    assert node.pods[0].run("enable-users", "--check").returncode == 1
     etcdctl(node, 0, "put", "kept", "value")
 
     def backup_with_key():
@@ -879,7 +969,7 @@ def test_restore_and_restart_of_all_pods(node):
     assert node.delete(0) == 0
     node.delete_claim(0)
     restore = [f"restore.from={backup}", "restore.identitySecret=age"]
-    for job in of_kind(render(PEERS, *BACKUPS, *restore, "hook.enabled=false"), "Job"):
+    for job in of_kind(render(PEERS, OPEN, *BACKUPS, *restore, "hook.enabled=false"), "Job"):
         assert node.run(job["spec"]["template"]).engine.wait(300) == 0
     node.apply(render(PEERS, *BACKUPS))
     bring_up(node, 0, 1, 2)
@@ -916,7 +1006,8 @@ def test_volumes_of_bitnami(node):
         node.publish()
     etcdctl(node, 0, "put", "kept", "value")
     before = recovered(node, KEPT, peer_scheme="http")
-    succeeded(node.pods[0].run("sh", "-c", f"echo {PASSWORD} | enable-users"))
+    for command in (f"user add root:{PASSWORD}", "user grant-role root root", "auth enable"):
+        succeeded(node.pods[0].run("etcdctl", *command.split()))
     for number in range(3):
         node.delete(number)
     bring_up(node, 0, 1, 2)

@@ -80,6 +80,29 @@ def test_compose_builds_once_and_pulls_nothing():
         for name in plain["services"]}}
 
 
+def test_ports_are_published_for_this_machine_only():
+    services = yaml.safe_load((IMAGE / "compose.yaml").read_text())["services"]
+    published = [port for service in services.values() for port in service["ports"]]
+    for page in [harness.ROOT / "README.md", *(harness.ROOT / "packaging").rglob("*.md")]:
+        for block in documents.blocks(page):
+            for command in re.findall(r"(?:docker|podman) .*", block.commands.replace("\\\n", " ")):
+                published += re.findall(r" (?:-p|-P|--publish\S*?)[ =](\S+)", command)
+    assert len(published) > len(services)
+    assert [port for port in published if not port.startswith("127.0.0.1:")] == []
+
+
+def test_steps_for_swarm_publish_nothing(tmp_path):
+    """Swarm ignores the address of a port. All else must reach it unchanged."""
+    (tmp_path / "packaging").symlink_to(IMAGE.parent)
+    deployed = yaml.safe_load(harness.run(
+        ["sh", "-ec", f'cd {tmp_path}; docker() {{ cat "$4"; }}\n{documents.NAMED["docker-swarm"].commands}'],
+        check=True).stdout)
+    expected = yaml.safe_load((IMAGE / "compose.yaml").read_text())
+    for service in expected["services"].values():
+        del service["ports"]
+    assert deployed == expected
+
+
 def test_documents_agree_with_the_dockerfile():
     for name in ("docker-build", "docker-mirrors", "docker-packages"):
         assert tutorial.NAMED[name] == documents.NAMED[name].commands

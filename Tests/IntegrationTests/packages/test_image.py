@@ -207,7 +207,7 @@ def test_mtls_with_a_certificate_only_for_servers(docker, tmp_path):
         f"--listen-client-urls {url} --advertise-client-urls {url} --trusted-ca-file /tls/ca.pem "
         "--cert-file /tls/server.pem --key-file /tls/server.key "
         "--client-cert-file /tls/client.pem --client-key-file /tls/client.key")
-    # The check passes only after the entrypoint has enabled authentication.
+    # The check passes only after the member has enabled authentication.
     container.wait_healthy()
     for name, code in (("client", 0), ("server", 1)):
         for more in ([], ["--endpoints", url, "--cacert=/tls/ca.pem"]):
@@ -390,9 +390,6 @@ def test_compose_for_bitnami(image, closing, tmp_path):
     machine.up(as_stack=True)
     for container in machine.containers.values():
         container.wait_healthy()
-        # A later start, with another password, changes nothing.
-        again = container.run("sh", "-c", "echo other | ETCDCTL_API=3 enable-users")
-        assert again.returncode == 0, again
         refused = container.run("etcdctl", "put", "a", "1")
         assert "user name is empty" in refused.stderr, refused
         put = container.run("etcdctl", "--user=root:s3cret", "put", "a", "1")

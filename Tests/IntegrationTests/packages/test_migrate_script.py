@@ -172,6 +172,24 @@ def test_migration_and_rollback(set_up, unit):
     alone.assert_recovered_alone({"old": "v3", "new": "v3"}, name)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("state", ["v3", "v2", "both"])
+def test_migration_with_users(set_up, state):
+    alone = with_keys(set_up(), UNITS["hand-written"])
+    if state != "v3":
+        alone.shell("export ETCDCTL_API=2; etcdctl user add root:pw; etcdctl auth enable; "
+                    "etcdctl -u root:pw role remove guest")
+    if state != "v2":
+        alone.shell("export ETCDCTL_API=3; etcdctl user add root:pw; etcdctl auth enable")
+    users = "export ETCDCTL_USER=root:pw ETCDCTL_USERNAME=root:pw\n"
+    for block in ("migration-backup", "take-over", "migration-backup"):
+        assert "only the marker" not in alone.shell(users + BLOCKS[block])
+    assert alone.program("etcd")[1] == OURS
+    assert alone.shell(users + "ETCDCTL_API=2 etcd-swift ctl get dir/old") == "v2 $x\n"
+    alone.shell(users + BLOCKS["give-back"])
+    assert alone.program("etcd")[1] == "/usr/bin/etcd"
+
+
 @pytest.mark.parametrize("unit", [*UNITS, "more files", "volume"])
 @pytest.mark.long
 def test_last_step(set_up, unit):
@@ -190,8 +208,10 @@ def test_last_step(set_up, unit):
         for name in (".etcd-{}-1-2-3-4-5.db.6.part", ".archive-2+{}.6.part", ".probe.6"):
             name = name.format("$(date -u +%Y%m%dT%H%M%SZ)")
             alone.shell(f"install -o etcd -m 600 /dev/null /srv/backups/{name}")
+    alone.shell(f"chmod 644 {package_tools.CONF}")
     for _ in range(2):
         assert "you can remove etcd" in alone.shell(BLOCKS["migration-finish"])
+    assert alone.shell(f"find {package_tools.CONF}* -perm /007") == ""
     for block in ("take-over", "give-back"):
         assert_fails(alone.attempt(BLOCKS[block]), "the migration is finished")
     # Nothing that starts etcd's service may yield an empty member.

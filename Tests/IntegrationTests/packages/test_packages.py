@@ -159,6 +159,29 @@ def install(root, deb):
     root.run("dpkg", "--force-confdef", "--force-confold", "-i", "/root/package.deb", check=True)
 
 
+def assert_closed(root, *files):
+    """Asserts that the service's user can read the files, and that other users cannot."""
+    for file in files:
+        assert root.run("stat", "-c", "%U:%G %a", file).stdout == "root:etcd-swift 640\n", file
+    root.run("runuser", "-u", "etcd-swift", "--", "etcd-swift", "config", "print", "--config-file", CONF, check=True)
+    denied = root.run("runuser", "-u", "nobody", "--", "etcd-swift", "config", "print", "--config-file", CONF)
+    assert denied.returncode == 1 and "permission denied" in (denied.stdout + denied.stderr).lower(), denied
+    # Their tools say so, and work with their own variables.
+    for variables, message in [
+            ([], "found no readable configuration"),
+            (["ETCD_BACKUP_URL=s3://bucket", "ETCD_BACKUP_S3_ENDPOINT=http://127.0.0.1:1"],
+             "cannot read the member's configuration")]:
+        listed = root.run("runuser", "-u", "nobody", "--", "env", *variables, "etcd-swift", "snapshot", "list")
+        assert listed.returncode != 0 and message in listed.stderr, listed
+
+
+def open_configuration(root):
+    """Lets all users read the configuration and a copy of it. Returns their paths."""
+    files = [CONF, f"{CONF}~"]
+    root.run("sh", "-ec", 'cp "$1" "$2"; chgrp root "$@"; chmod 644 "$@"', "sh", *files, check=True)
+    return files
+
+
 def test_lifecycle_of_a_package(root, deb, newer_deb):
     before = root.files()
     is_booted = root.boot()
@@ -176,6 +199,7 @@ def test_lifecycle_of_a_package(root, deb, newer_deb):
     assert not service.is_active()
     owner = root.run("stat", "-c", "%U:%G %a", DATA).stdout.strip()
     assert owner == "etcd-swift:etcd-swift 700"
+    assert_closed(root, CONF)
     assert root.run("etcd-swift", "config", "check", "--config-file", CONF).returncode == 0
 
     # The file alone configures the member, and the unit starts it. The unknown variable causes a warning.
@@ -227,7 +251,10 @@ def test_lifecycle_of_a_package(root, deb, newer_deb):
     # An upgrade keeps the data and the settings, and runs the new program.
     if not is_booted:
         service.stop()
+    opened = open_configuration(root)
     install(root, newer_deb)
+    assert_closed(root, *opened)
+    root.run("chmod", "600", CONF, check=True)
     if is_booted:
         harness.eventually(lambda: service.is_active() and service.pid() not in (0, first), 40,
                            "a restart by the upgrade")
@@ -245,6 +272,7 @@ def test_lifecycle_of_a_package(root, deb, newer_deb):
     assert root.file(DATA + "/member").is_dir() and root.file(CONF).exists()
     assert root.run("curl", "-s", f"{client}/v2/keys/kept").returncode != 0
     install(root, deb)
+    assert root.file(CONF).stat().st_mode & 0o777 == 0o600
     service.start()
     assert '"value":"through upgrades"' in value("kept")
     assert_recovered([member], {"kept": "too"})
@@ -267,6 +295,7 @@ def test_rpm(tmp_path_factory):
     files = ask("-qp", "--qf", "[%{FILEMODES:perms} %{FILEUSERNAME} %{FILENAMES}\n]").splitlines()
     assert "-rwxr-xr-x root /usr/bin/etcd-swift" in files
     assert f"drwx------ etcd-swift {DATA}" in files
+    assert f"-rw-r----- root {CONF}" in files
     assert CONF in ask("-qpc").splitlines()
     # The package may use only the features that rpm 4.11 of CentOS 7 knows.
     assert set(re.sub(r" <= .*", "", ask("-qp", "--requires")).split()) == {
@@ -303,10 +332,14 @@ def test_lifecycle_of_an_rpm(root, tmp_path_factory):
     service = debian_root.SystemdUnit(root, "etcd-swift")
     root.run("rpm", "--nodeps", "-i", "/root/package.rpm", check=True)
     assert root.run("stat", "-c", "%U %a", DATA).stdout == "etcd-swift 700\n"
+    assert_closed(root, CONF)
     assert not service.is_active()
     root.run("systemctl", "enable", "--now", "etcd-swift", check=True)
     before = service.pid()
+    root.file(CONF).write_text(root.file(CONF).read_text() + "AWS_SECRET_ACCESS_KEY=secret\n")
+    opened = open_configuration(root)
     root.run("rpm", "--nodeps", "--force", "-U", "/root/package.rpm", check=True)
+    assert_closed(root, *opened)
     harness.eventually(lambda: service.is_active() and service.pid() not in (0, before), 40,
                        "a restart by the upgrade")
     assert_recovered([Remote(root.leader)], {})

@@ -127,6 +127,7 @@ def test_without_a_package(alone, tmp_path_factory):
     alone.shell(BLOCKS["unpack"])
     alone.shell(BLOCKS["service"])
     alone.do_alone("install-tarball-check")
+    assert alone.shell(f"stat -c '%U:%G %a' {package_tools.CONF}") == "root:etcd-swift 640\n"
     alone.assert_recovered_alone({})
     assert alone.shell("readlink /proc/$(systemctl show -p MainPID --value etcd-swift)/exe") == (
         "/usr/local/bin/etcd\n")

@@ -65,10 +65,8 @@ def guarded(start, closing):
 
 
 def test_password_change_without_a_password(guarded):
-    member, client = guarded()
-    ended = harness.run([harness.OURS, "ctl", "--endpoints", member.client, "--user", "root:p",
-                         "user", "passwd", "u", "--interactive=false"], data="\n")
-    assert ended.returncode == 0, ended.stderr
+    _, client = guarded()
+    as_root(client, "UserChangePassword", name="u", password="")
     assert not accepts(client, "u", "") and not accepts(client, "u", "p")
     for stored in (HASH, HASH + b"\n"):
         as_root(client, "UserChangePassword", name="u",

@@ -69,6 +69,8 @@ def member():
     [("Host", "evil.example:{port}"), ("Origin", "https://evil.example:{port}"), CHROME],
     [("Host", "evil.example:{port}"), ("Origin", "http://evil.example:{port}"),
      ("X-Forwarded-Host", "localhost"), ("X-Etcd-Console", "1")],
+    # The same through a forwarded port, as that of a container
+    [("Host", "evil.example:22379"), ("Origin", "http://evil.example:22379"), CHROME],
     # Another port of the host of a reverse proxy
     [("Host", "app.example"), ("Origin", "http://app.example:8080")],
 ], ids=lambda fields: " ".join(value[:30] for _, value in fields))
@@ -80,6 +82,21 @@ def test_cross_origin_pages(member, fields):
     for address in (member.metrics, harness.address_of(member.peer)):
         assert statuses(address, filled(address)) == {403}
     assert changes(member) == before
+
+
+@pytest.mark.parametrize("browser", [
+    [CHROME], [("User-Agent", "curl/8"), ("Accept-Language", "*"), ("Connection", "keep-alive")]])
+def test_reads_of_a_rebound_page(member, browser):
+    """A browser sends no Origin with these. A page can choose its User-Agent and its Accept-Language."""
+    for address in (member.address, member.metrics, harness.address_of(member.peer)):
+        for host in (f"evil.example:{address[1]}", f"EVIL.example.:{address[1]}", "evil.example:22379"):
+            for method, target in (("GET", "/v2/keys/?recursive=true"), ("HEAD", "/v2/keys/"), ("GET", "/metrics")):
+                assert head(address, method, target, [("Host", host), *browser]).status == 403, (host, target)
+    assert head(member.address, "GET", "/health", [("Host", "evil.example:2379"), *browser]).status == 200
+    node = [("Accept-Language", "*"), ("Sec-Fetch-Mode", "cors"), ("Connection", "keep-alive")]
+    assert head(member.address, "GET", "/v2/keys/", [("Host", "any.example:2379"), *node]).status == 200
+    for host in ("localhost:22379", "10.0.0.1:2379", "etcd:2379", "etcd.example"):
+        assert head(member.address, "GET", "/v2/keys/", [("Host", host), *browser]).status == 200, host
 
 
 def test_http2(member):
@@ -95,7 +112,9 @@ def test_http2(member):
 
 @pytest.mark.parametrize("fields", [
     [], [("Host", "any.example:{port}")],
-    [("Host", "any.example:{port}"), CHROME],
+    [("Host", "any.example:{port}"), ("User-Agent", "Mozilla/5.0 (Windows NT 10.0) WindowsPowerShell/5.1")],
+    [("Host", "any.example:{port}"), ("Accept-Language", "*"), ("User-Agent", "Deno/2")],
+    [("Host", "etcd.example:8443"), ("Origin", "https://etcd.example:8443"), CHROME],
     [("Origin", "http://127.0.0.1:{port}"), CHROME],
     [("Host", "etcd:{port}"), ("Origin", "http://etcd:{port}"), CHROME],
     # Behind reverse proxies
@@ -179,6 +198,8 @@ def test_proxies(member, closing):
     for fields in ([("Origin", LISTED), ("Sec-Fetch-Site", "cross-site"), CHROME],
                    [("Host", f"proxy.example:{member.address[1]}"), CHROME]):
         assert head(v2.address, "POST", "/v2/keys/queue", fields + FORM, b"value=1").status == 201
+    assert head(v2.address, "GET", "/v2/keys/", [("Host", f"evil.example:{v2.address[1]}"), CHROME]).status == 403
+    assert head(v2.address, "GET", "/v2/keys/", [("Host", "localhost"), CHROME]).status == 200
 
 
 @pytest.mark.skipif(not shutil.which("chromium"), reason="needs Debian's package chromium")

@@ -47,14 +47,14 @@ def basic(name, password="pw"):
 
 
 def enable_users(member):
-    """Enables authentication with the users root and bob. bob may use all v3 keys."""
+    """Enables authentication with the users root and bob. bob may use only keys that begin with "k"."""
     with Client(member.client) as client:
         for name in ("root", "bob"):
             assert client.call("UserAdd", name=name, password="pw").ok
-        client.call("RoleAdd", name="all")
-        client.call("RoleGrantPermission", name="all",
-                    perm={"permType": "READWRITE", "key": b"\0", "range_end": b"\0"})
-        client.call("UserGrantRole", user="bob", role="all")
+        client.call("RoleAdd", name="some")
+        client.call("RoleGrantPermission", name="some",
+                    perm={"permType": "READWRITE", "key": b"k", "range_end": b"l"})
+        client.call("UserGrantRole", user="bob", role="some")
         client.call("UserGrantRole", user="root", role="root")
         assert client.call("AuthEnable").ok
 
@@ -238,7 +238,8 @@ def test_no_shipped_file_sets_the_flag():
     for sample in [*ROOT.glob("config/*.conf"), *ROOT.glob("config/*.yml"),
                    *ROOT.glob("config/*/*.conf")]:
         printed = harness.run([harness.OURS, "config", "print", "--config-file", str(sample)]).stdout
-        assert '\n#ETCD_ENABLE_V2="true"\n' in printed, sample
+        assert '\n#ETCD_ENABLE_V2=""\n' in printed, sample
+        assert not re.search(r"(?i)enable.v2[=: ]+.?true", sample.read_text()), sample
     for file in ROOT.glob("packaging/**/*"):
         if file.is_file() and file.suffix != ".md":
             assert b"enable-v2" not in file.read_bytes().lower().replace(b"_", b"-"), file
@@ -255,6 +256,7 @@ def routes():
 
 
 @pytest.mark.parametrize("case", ["v3 users", "--enable-v2", "v2 users as well"])
+@pytest.mark.long_except("v3 users")
 def test_a_certificate_gives_no_permissions(start, tmp_path, case):
     """A reverse proxy presents its certificate for every visitor, and may not say that it is a proxy."""
     ca = tls_certs.CA(tmp_path, "ca")

@@ -87,7 +87,8 @@ class Ctl:
         for old, new in self.words:
             text = text.replace(old, new)
         for number, lease in enumerate(self.leases):
-            text = re.sub(rf"\b(0*{lease:x}|{lease})\b", f"LEASE{number}", text)
+            # A duration may begin with the digits of a small ID.
+            text = re.sub(rf"\b(0*{lease:x}|{lease})\b(?!\.\d+[µm]?s\b)", f"LEASE{number}", text)
         for pattern, replacement in RULES:
             text = pattern.sub(replacement, text)
         return text.splitlines()

@@ -60,7 +60,7 @@ ADDED = {
 OURS_ONLY = [
     "etcdswift.LeaseTimes", "etcdswift.LeaseTimes.Remaining", "etcdswift.LeaseTimesRequest", "etcdswift.RenewalBatch",
     "etcdswift.RevisionTime", "etcdswift.RevisionTimes", "ArchiveSegment", "V2KeysEntry", "V2KeysHeader",
-    "V2Change", "SavedV2Keys", "V2Outages", "OutageFile",
+    "V2Change", "SavedV2Keys", "V2Outages", "OutageFile", "etcdswift.UserNotice",
     # Only our own heartbeats have this field, and etcd skips it.
     "raftpb.Message 1001",
     # Only our own Raft entries have this field, and etcd skips it.

@@ -96,6 +96,25 @@ private final class RoleServers: Sendable {
         #expect(servers.requests.isEmpty)
     }
 
+    @Test("A byte order mark does not hide the first heading, and invalid bytes are an error")
+    func encodings() async throws {
+        let file = try write("\u{FEFF}[other]\n\(keys("other"))", to: "keys")
+        let other = chain(["AWS_PROFILE": "other"], file: file)
+        #expect(try await other.current().accessKey == "other")
+        await #expect(throws: BackupError.self) { try await chain([:], file: file).current() }
+        try PosixFileSystem().write([0x23, 0xE4, 0x0A] + keys("a").utf8, to: file)
+        #expect(try await other.current().accessKey == "a")
+        try PosixFileSystem().write(
+            keys("a").utf8 + Array("aws_session_token=".utf8) + [0xE4], to: file)
+        await #expect(throws: BackupError.self) { try await other.current() }
+        let repaired = chain(["AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b\u{FFFD}"])
+        await #expect(throws: BackupError.self) { try await repaired.current() }
+        var environment = Self.container
+        environment["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] = try write("a\nb\n", to: "token")
+        await #expect(throws: BackupError.self) { try await chain(environment).current() }
+        #expect(servers.requests.isEmpty)
+    }
+
     @Test("The operator's own AWS settings do not affect the configured credentials file")
     func namedFile() async throws {
         _ = try write("[default]\nrole_arn = r\naws_session_token = t\n", to: ".aws/config")

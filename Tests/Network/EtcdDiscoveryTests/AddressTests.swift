@@ -32,6 +32,7 @@ struct AddressTests {
         #expect(url.authorization == "Basic cm9vdDpzOmNyZXQ=")
         #expect(url.shown == "http://***@h:1/t")
         #expect(url.origin == "http://h:1")
+        #expect(try DiscoveryURL("http://u:%E4@h:1/t").authorization == "Basic dTrk")
     }
 
     @Test(

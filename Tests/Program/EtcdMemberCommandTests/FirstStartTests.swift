@@ -80,7 +80,8 @@ struct FirstStartTests {
             _ = try await ProxyService(starting: config, systemd: ServiceManager(), logger: .silent)
         } else {
             _ = try await MemberService(
-                starting: config, systemd: ServiceManager(), clock: SystemClock(),
+                starting: config, rootPassword: nil, systemd: ServiceManager(),
+                clock: SystemClock(),
                 log: LogSink([], level: .error), logger: .silent)
         }
     }

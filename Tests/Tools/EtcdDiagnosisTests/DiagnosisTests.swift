@@ -195,8 +195,11 @@ private let faults: [Fault] = [
             0, "etcd_debugging_mvcc_watcher_total 4000\netcd_debugging_mvcc_watch_stream_total 2",
             earlier: "etcd_debugging_mvcc_watcher_total 3800")
     },
-    Fault("clients-locked-out", .warning, "12 calls, the last from 10.0.0.7 5 minutes ago") {
+    Fault("clients-locked-out", .note, "12 calls, the last from 10.0.0.7 5 minutes ago") {
         $0.setLockout(age: 300)
+    },
+    Fault("v2-keys-open", .problem, "--enable-v2 is set") {
+        $0.setMetrics(0, "etcd_swift_v2_keys_open 1")
     },
     Fault("lease-leak", .warning, "3000 leases; of 32 sampled leases, 31 have no keys") {
         $0.leases.count = 3_000

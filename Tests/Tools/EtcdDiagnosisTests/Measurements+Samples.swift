@@ -85,11 +85,12 @@ extension Measurements {
     }
 
     /// Lets the first member report calls of Status without a token, the last `age` seconds ago.
-    mutating func setLockout(age: Int) {
+    mutating func setLockout(age: Int, clusterVersion: String = "3.7") {
         let labels = #"method="Status",reason="no_user""#
         setMetrics(
             0,
-            "etcd_swift_locked_out_calls_total{\(labels)} 12\n"
+            "etcd_cluster_version{cluster_version=\"\(clusterVersion)\"} 1\n"
+                + "etcd_swift_locked_out_calls_total{\(labels)} 12\n"
                 + "etcd_swift_locked_out_timestamp_seconds{\(labels),client=\"10.0.0.7\"} "
                 + "\(now - age)")
     }

@@ -165,6 +165,13 @@ struct VerdictTests {
         }
     }
 
+    @Test("rejected calls are a warning only in a cluster that comes from an older release")
+    func lockouts() {
+        var measured = Measurements.healthy()
+        measured.setLockout(age: 300, clusterVersion: "3.4")
+        #expect(Diagnosis.lockedOutClients(measured).map(\.severity) == [.warning])
+    }
+
     @Test("no summary contradicts its evidence")
     func summaries() {
         func summaries(_ change: (inout Measurements) -> Void) -> [String] {

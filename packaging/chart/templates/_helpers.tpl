@@ -38,6 +38,24 @@ one domain, so the name of its secret depends on that. */}}
 {{- end -}}
 {{- end }}
 
+{{/* Is not empty if the user provides the password of root, in a secret or in a variable. */}}
+{{- define "etcd-swift.ownPassword" -}}
+{{ .Values.auth.existingSecret }}{{ regexFind "\"ETCD_ROOT_PASSWORD(_FILE)?\"" (toJson (list .Values.env .Values.extraEnvVars)) }}
+{{- end }}
+
+{{/* The secret that the hook provides for the password of root; nothing if the pods do not use it. A StatefulSet
+that exists without it stays so. Where `lookup` finds nothing, the hook decides (Kubernetes.md). */}}
+{{- define "etcd-swift.passwordSecret" -}}
+{{- if and .Values.auth.generatePassword (not (include "etcd-swift.ownPassword" .)) -}}
+{{- $name := include "etcd-swift.name" . -}}
+{{- $secret := print $name "-generated-password" -}}
+{{- $present := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- if or (not $present) (dig "metadata" "deletionTimestamp" "" $present) (contains (quote $secret) (toJson $present.spec)) -}}
+{{ $secret }}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
 {{/* Takes a list of the root context and the name of a pod. */}}
 {{- define "etcd-swift.peerURL" -}}
 {{ include "etcd-swift.peerSecret" (first .) | include "etcd-swift.scheme" }}://{{ last . }}.{{ include "etcd-swift.domain" (first .) }}:2380
@@ -189,7 +207,8 @@ volumeMounts:
 
 {{/* The secrets of the members, by the names of their volumes. */}}
 {{- define "etcd-swift.secrets" -}}
-{{- $all := dict "auth" .Values.auth.existingSecret "client" .Values.tls.clientSecret "peer" (include "etcd-swift.peerSecret" .) }}
+{{- $generated := include "etcd-swift.passwordSecret" . }}
+{{- $all := dict "auth" (.Values.auth.existingSecret | default $generated) "client" .Values.tls.clientSecret "peer" (include "etcd-swift.peerSecret" .) }}
 {{- range $volume, $secret := $all }}
 {{- if $secret }}
 {{ $volume }}:
@@ -197,7 +216,7 @@ volumeMounts:
   defaultMode: 288  # 0440
   {{- if eq $volume "auth" }}
   items:
-    - {key: {{ quote $.Values.auth.existingSecretPasswordKey }}, path: password}
+    - {key: {{ empty $generated | ternary $.Values.auth.existingSecretPasswordKey "etcd-root-password" | quote }}, path: password}
   {{- end }}
 {{- end }}
 {{- end }}

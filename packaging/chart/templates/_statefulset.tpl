@@ -77,6 +77,19 @@ containers:
       {{- range $volume, $_ := $secrets }}
       - {name: {{ $volume }}, mountPath: /etc/etcd-swift/{{ $volume }}, readOnly: true}
       {{- end }}
+    {{- if include "etcd-swift.passwordSecret" . }}
+    # The hook leaves the password empty for a cluster that existed before.
+    args:
+      - sh
+      - -c
+      - |
+        file=/etc/etcd-swift/auth/password
+        if [ -s $file ]; then
+          export ETCD_ROOT_PASSWORD_FILE=$file
+          [ -n "$ETCD_JOIN_USER" ] || export ETCD_JOIN_USER=root ETCD_JOIN_PASSWORD_FILE=$file
+        fi
+        exec entrypoint
+    {{- end }}
     env:
       - name: ETCD_NAME
         valueFrom:
@@ -101,13 +114,7 @@ containers:
       - {name: peer, containerPort: 2380}
       - {name: metrics, containerPort: 2381}
     startupProbe:
-      {{- if .Values.auth.existingSecret }}
-      # The service gets no member before authentication is enabled.
-      exec:
-        command: [enable-users, --check]
-      {{- else }}
       httpGet: {path: /livez, port: metrics}
-      {{- end }}
       periodSeconds: 5
       timeoutSeconds: 10
       # A day: a restart does not help a member that waits for its peers.

@@ -41,3 +41,6 @@
 {{- if and .Values.tls.peerAuto (not .Values.tls.peerSecret) (not .Values.hook.enabled) }}
 {{- fail "the hook is disabled, so nothing generates the peer certificate. Set tls.peerSecret, or tls.peerAuto=false for no TLS; see kubernetes.md#install-without-the-hook" }}
 {{- end }}
+{{- if and (not .Values.hook.enabled) (include "etcd-swift.passwordSecret" .) (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) }}
+{{- fail "the hook is disabled, so nothing generates the password of root. Set auth.existingSecret, or auth.generatePassword=false for a cluster without authentication; see kubernetes.md#install-without-the-hook" }}
+{{- end }}

@@ -3,6 +3,7 @@
 {{- $name := print (include "etcd-swift.name" .) "-hook" }}
 {{- $secrets := include "etcd-swift.secrets" . | fromYaml }}
 {{- $generates := and .Values.tls.peerAuto (not .Values.tls.peerSecret) }}
+{{- $password := include "etcd-swift.passwordSecret" . }}
 {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $access := dict "root" . "name" $name "annotations" (merge (dict "helm.sh/hook-weight" "-2") $hook) }}
 apiVersion: v1
@@ -24,8 +25,11 @@ rules:
       {{- end }}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get]}
   - {apiGroups: [batch], resources: [jobs], verbs: [get]}
-  {{- if $generates }}
+  {{- if or $generates $password }}
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
+  {{- end }}
+  {{- with $password }}
+  - {apiGroups: [""], resources: [secrets], verbs: [get, update], resourceNames: [{{ . }}]}
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -65,6 +69,9 @@ spec:
             - helm-hook
             {{- if $generates }}
             - --peer-secret={{ include "etcd-swift.peerSecret" . }}
+            {{- end }}
+            {{- with $password }}
+            - --password-secret={{ . }}
             {{- end }}
             {{- /* Kubernetes reads $$ as $. */}}
             - {{ include "etcd-swift.statefulSet" . | fromYaml | toJson | replace "$" "$$" | quote }}

@@ -77,6 +77,7 @@ async function request(
 
 const session = { token: '', basic: '', user: '', isV2Guest: false };
 export const user = () => session.user;
+export const hasV2User = () => Boolean(session.basic);
 
 export function logOut() {
     Object.assign(session, { token: '', basic: '', user: '', isV2Guest: false });
@@ -174,7 +175,7 @@ export const socket = (method) =>
 export async function keys(method, key, query = {}, form, settings = {}) {
     const path = `v2/keys${escape(key)}?${new URLSearchParams(query)}`;
     const options = { method, ...settings, isStream: query.wait, body: form && new URLSearchParams(form) };
-    // If v2 users are enabled, those of v3 may be unknown, but every client has the role `guest`. The last
+    // If v2 users are enabled, those of v3 may be unknown, and `--enable-v2` admits guests. The last
     // successful choice comes first, so that the member does not reject a password for each key of a list.
     const sendAs = (isGuest) => send(path, isGuest ? '' : session.basic || session.token, options);
     const isGuest = session.isV2Guest && method === 'GET';

@@ -138,7 +138,7 @@ export class KeyList {
         } catch (failure) {
             if (own !== this.#rest) return;
             this.#message.textContent = failure.message;
-            if (failure.status === 403 && this.#store.readable && user()) await this.#offerReadable();
+            if (this.#store.isDenial(failure) && user()) await this.#offerReadable();
         }
     }
 

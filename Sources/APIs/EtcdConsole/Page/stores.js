@@ -4,7 +4,7 @@
 // folder. A record is `{key, value, revision, created, version, lease, ttl}`, of which v2 keys lack some.
 // With `isLossy`, the API may have replaced bytes of its value.
 
-import { call, closed, keys, lines, stream, toBytes, toText } from './api.js';
+import { call, closed, hasV2User, keys, lines, stream, toBytes, toText } from './api.js';
 import { t } from './texts.js';
 
 /** The first key after all that start with `prefix`. */
@@ -201,6 +201,8 @@ export const v3 = {
         return this.change(old.key, old, { request_delete_range: { key: btoa(old.key) } });
     },
 
+    isDenial: (failure) => failure.status === 403,
+
     /** The keys that a user may read: `{key, end}`, without end for a single key. */
     async readable(name) {
         const { roles = [] } = await call('auth/user/get', { name });
@@ -255,6 +257,11 @@ export const v2 = {
     root: '/',
 
     emptyText: () => t('No keys are listed here. The v2 API hides names that begin with _.'),
+
+    isDenial: (failure) => failure.status === 401 && !hasV2User(),
+
+    /** The v3 roles govern the paths of the v2 API. */
+    readable: async (name) => (await v3.readable(name)).filter(({ key }) => key.startsWith('/')),
 
     async *list(prefix) {
         const response = await keys('GET', prefix, { sorted: true }, undefined, { excerpt: 0 });

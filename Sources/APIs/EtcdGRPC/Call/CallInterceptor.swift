@@ -90,7 +90,7 @@ extension IncomingCall {
     /// The error for a streaming call of a client that is not authenticated; `nil` for other calls.
     private var anonymousStreamError: GRPCStatus? {
         guard endpoint.method.isStreaming, let gate = interceptor.memberStatus.permissionGate,
-            let error = gate.handler.access.authenticationError(metadata.context)
+            let error = gate.handler.access.denial(.user, metadata.context)
         else { return nil }
         guard metadata.token?.isEmpty == false else { return AnonymousStreams.tooMany }
         // Only this error makes a client authenticate again.

@@ -59,6 +59,7 @@ extension GRPCStatus {
         case .databaseSpaceExceeded, .responseTooLarge: .resourceExhausted
         case .leaseNotFound, .memberIDRemoved, .memberNotFound: .notFound
         case .corrupt: .dataLoss
+        case .needsV2Root: .permissionDenied
         case .needsClusterVersion: .unimplemented
         case .notLeader, .memberIDExists, .peerURLExists, .memberNotLearner, .learnerNotReady,
             .tooManyLearners, .leaseExists, .badLeaderTransferee, .downgradeInProgress,

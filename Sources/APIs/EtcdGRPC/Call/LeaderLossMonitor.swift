@@ -19,7 +19,7 @@ package protocol MemberStatusSource: Sendable {
     var electionMilliseconds: UInt64 { get }
     /// The release of etcd that the member emulates.
     var serverVersion: SemanticVersion { get }
-    /// The check of permissions; `nil` while authentication is disabled.
+    /// The check of permissions; `nil` while both authentications are disabled.
     var permissionGate: PermissionGate? { get }
 }
 
@@ -29,7 +29,7 @@ extension RequestHandler: MemberStatusSource {
     package var electionMilliseconds: UInt64 { settings.electionMilliseconds }
     package var serverVersion: SemanticVersion { settings.serverVersion }
     package var permissionGate: PermissionGate? {
-        v3.auth.isEnabled ? PermissionGate(handler: self) : nil
+        v3.auth.isEnabled || access.hasV2Users ? PermissionGate(handler: self) : nil
     }
 }
 

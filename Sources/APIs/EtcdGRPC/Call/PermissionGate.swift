@@ -44,20 +44,35 @@ package struct PermissionGate: Sendable {
             call.audit?.identify()
             guard let error = decide(request, call.context).error else { return body() }
             if first.isRecipe { return call.fail(GRPCStatus(.unknown, GRPCStatus(error).message)) }
-            call.fail(error)
+            // A caller who gives root the password of the v2 user root has proved to know it, too.
+            guard error == .needsV2Root,
+                let login = handler.access.v2Login(call.context) ?? newLogin(in: request)
+            else { return call.fail(error) }
+            call.verifyV2Root(login, on: handler) { $0 == nil ? call.fail(error) : body() }
+        }
+    }
+
+    private func newLogin(in request: some ProtobufMessage) -> Login? {
+        switch request {
+        case let add as AuthUserAddRequest:
+            Login(AuthenticateRequest(name: add.name, password: add.password))
+        case let change as AuthUserChangePasswordRequest:
+            Login(AuthenticateRequest(name: change.name, password: change.password))
+        default: nil
         }
     }
 
     /// Decides whether the caller may send `request`. A method that is not listed here needs an
     /// administrator.
     func decide(_ request: some ProtobufMessage, _ context: CallContext) -> Decision {
+        if handler.access.hasOnlyV2Users { return decide(wayToV2Keys: request, context) }
         /// Checks the permission for a request's keys. As in etcd, the error of an invalid request
         /// takes precedence over a denial.
         func keys(
             _ kind: InternalRaftRequest.Kind, invalid: @autoclosure () -> ServerError?,
             isLocal: @autoclosure () -> Bool = false
         ) -> Decision {
-            guard let error = handler.access.permissionError(of: kind, context) else {
+            guard let error = handler.access.denial(.request(kind), context) else {
                 return Decision(
                     isLastCheck: handler.proposer.disputes.needsCurrentPermissions(for: kind))
             }
@@ -85,6 +100,31 @@ package struct PermissionGate: Sendable {
         }
     }
 
+    /// Decides while only v2 authentication is enabled. The v3 API is then open, as in etcd, except
+    /// for the calls that lead to the v2 keys and users.
+    private func decide(wayToV2Keys request: some ProtobufMessage, _ context: CallContext)
+        -> Decision
+    {
+        let root = AuthStore.root
+        let requirement: Requirement
+        switch request {
+        case is SnapshotRequest: requirement = .database
+        case is MemberAddRequest, is MemberUpdateRequest: requirement = .peerURL
+        // A v3 root could enable v3 authentication, and then save a snapshot.
+        case is AuthEnableRequest where !handler.access.areV3RootsV2Roots: requirement = .database
+        case let add as AuthUserAddRequest where add.name == root: requirement = .database
+        case let change as AuthUserChangePasswordRequest
+        where change.name == root || handler.v3.auth.hasRole(change.name, root):
+            requirement = .database
+        case let grant as AuthUserGrantRoleRequest where grant.role == root && grant.user != root:
+            requirement = .database
+        default: return Decision()
+        }
+        return Decision(
+            error: handler.access.denial(requirement, context), isLocal: request is SnapshotRequest,
+            isLastCheck: true)
+    }
+
     private func firstWrite(ofRecipe request: some ProtobufMessage) -> TxnRequest? {
         switch request {
         case let lock as LockRequest:
@@ -108,8 +148,8 @@ package struct PermissionGate: Sendable {
     {
         func asAtApply(_ kind: InternalRaftRequest.Kind) -> Decision {
             Decision(
-                error: handler.access.authenticationError(context)
-                    ?? handler.access.permissionError(of: kind, context), isLastCheck: true)
+                error: handler.access.denial(.user, context)
+                    ?? handler.access.denial(.request(kind), context), isLastCheck: true)
         }
         switch request {
         case is AuthenticateRequest, is HealthCheckRequest, is HealthListRequest: return Decision()
@@ -120,23 +160,24 @@ package struct PermissionGate: Sendable {
             return Decision()
         case is StatusRequest, is MemberListRequest, is LeaseTimeToLiveRequest,
             is LeaseLeasesRequest, is RevisionTimes:
-            return Decision(error: handler.access.authenticationError(context), isLocal: true)
+            return Decision(error: handler.access.denial(.user, context), isLocal: true)
         case is LeaseGrantRequest:
-            return Decision(error: handler.access.authenticationError(context))
+            return Decision(error: handler.access.denial(.user, context))
         case let alarm as AlarmRequest where alarm.action == .get:
-            return Decision(error: handler.access.authenticationError(context))
+            return Decision(error: handler.access.denial(.user, context))
         case let status as AuthStatusRequest:
-            return Decision(error: handler.access.permissionError(of: .authStatus(status), context))
+            return Decision(error: handler.access.denial(.request(.authStatus(status)), context))
         case let revoke as LeaseRevokeRequest: return asAtApply(.leaseRevoke(revoke))
         case let user as AuthUserGetRequest: return asAtApply(.authUserGet(user))
         case let role as AuthRoleGetRequest: return asAtApply(.authRoleGet(role))
         case is SnapshotRequest, is DefragmentRequest, is HashRequest, is HashKVRequest,
             is MoveLeaderRequest:
             return Decision(
-                error: handler.access.adminPermissionError(context), isLocal: true,
+                error: handler.access.denial(.administrator, context), isLocal: true,
                 isLastCheck: true)
         default:
-            return Decision(error: handler.access.adminPermissionError(context), isLastCheck: true)
+            return Decision(
+                error: handler.access.denial(.administrator, context), isLastCheck: true)
         }
     }
 }

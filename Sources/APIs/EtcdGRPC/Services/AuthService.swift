@@ -2,7 +2,9 @@
 //  the apply role checks it again.
 
 import EtcdAuth
+import EtcdClient
 import EtcdHTTPServer
+import EtcdMembership
 import EtcdProto
 import EtcdRequestDispatch
 package import EtcdRequests
@@ -46,9 +48,22 @@ package enum AuthService {
                 AuthenticateRequest(name: request.name, password: "").encode(into: &short)
                 call.request?.payload = .protobuf(Bytes(short))
                 call.onClose = { login.abandon() }
-                // The user may just have been added on another member.
-                call.waitToRead(on: handler, handler.reads.startLinearizableRead()) {
-                    authenticate(login, call, handler)
+                func authenticateV3User() {
+                    // The user may just have been added on another member.
+                    call.waitToRead(on: handler, handler.reads.startLinearizableRead()) {
+                        authenticate(login, call, handler)
+                    }
+                }
+                guard handler.access.hasOnlyV2Users else { return authenticateV3User() }
+                // A snapshot needs no quorum, and so neither does this.
+                call.catchUp(on: handler, isLocal: true) {
+                    call.verifyV2Root(login, on: handler) { token in
+                        guard let token else { return authenticateV3User() }
+                        var response = AuthenticateResponse()
+                        response.header = handler.header(revision: 0)
+                        response.token = token.text
+                        call.respond(response)
+                    }
                 }
             },
         ]
@@ -60,8 +75,9 @@ package enum AuthService {
                 (request: AuthUserAddRequest, call: ServerCall<AuthUserAddResponse>) in
                 wait(call, handler) {
                     handler.auth.addUser(request, context: call.context, for: $0, address: $1)
-                } message: {
-                    if case .userAdd(let message) = $0 { message } else { nil }
+                } then: {
+                    guard case .userAdd(let response) = $0 else { return call.fail(.unknownMethod) }
+                    call.respond(response)
                 }
             },
             .unary(service, "UserGet", gateway: "/v3/auth/user/get") {
@@ -78,8 +94,14 @@ package enum AuthService {
             },
             .unary(service, "UserDelete", gateway: "/v3/auth/user/delete") {
                 (request: AuthUserDeleteRequest, call: ServerCall<AuthUserDeleteResponse>) in
-                send(call, handler, .authUserDelete(request)) {
-                    if case .userDelete(let message) = $0 { message } else { nil }
+                call.wait(on: handler) {
+                    handler.auth.propose(
+                        .authUserDelete(request), context: call.context, address: $0)
+                } then: { reply in
+                    guard case .v3(.success(.auth(.userDelete(let response)))) = reply else {
+                        return call.fail(.unknownMethod)
+                    }
+                    respond(response, about: request.name, call, handler)
                 }
             },
             .unary(service, "UserChangePassword", gateway: "/v3/auth/user/changepw") {
@@ -92,8 +114,11 @@ package enum AuthService {
                     wait(call, handler) {
                         handler.auth.changePassword(
                             request, context: call.context, for: $0, address: $1)
-                    } message: {
-                        if case .userChangePassword(let message) = $0 { message } else { nil }
+                    } then: {
+                        guard case .userChangePassword(let response) = $0 else {
+                            return call.fail(.unknownMethod)
+                        }
+                        respond(response, about: request.name, call, handler)
                     }
                 }
             },
@@ -210,7 +235,7 @@ package enum AuthService {
     private static func wait<Response: ProtobufMessage>(
         _ call: ServerCall<Response>, _ handler: RequestHandler,
         _ start: (PasswordRequester, ReplyAddress) -> Void,
-        message: @escaping (AuthResult) -> Response?
+        then body: @escaping (AuthResult) -> Void
     ) {
         call.waitWithoutID(
             on: handler, timeoutMilliseconds: handler.requestTimeoutMilliseconds
@@ -218,11 +243,36 @@ package enum AuthService {
             start(PasswordRequester(remoteAddress: call.metadata.connection.remoteAddress), address)
             return nil
         } then: { reply in
-            if case .v3(.success(.auth(let outcome))) = reply, let response = message(outcome) {
-                call.respond(response)
-            } else {
-                call.fail(.unknownMethod)
+            guard case .v3(.success(.auth(let outcome))) = reply else {
+                return call.fail(.unknownMethod)
             }
+            body(outcome)
         }
+    }
+
+    /// Confirms that a user was deleted or got a new password. Logs a v2 user of the same name, and
+    /// appends a `UserNotice` if there is something to tell and the client has asked for it.
+    private static func respond<Response: ProtobufMessage>(
+        _ response: Response, about name: String, _ call: ServerCall<Response>,
+        _ handler: RequestHandler
+    ) {
+        var notice = UserNotice()
+        notice.takesNoPassword = handler.v3.auth.user(name)?.options?.noPassword == true
+        if V2AuthRecords.user(Bytes(name), in: handler.v2State) != nil {
+            handler.authLog.namesakeRemains(
+                name, api: "v2", from: call.metadata.connection.remoteAddress)
+            notice.hasV2User = true
+            notice.isV2AuthEnabled = handler.v2State.isAuthEnabled
+            notice.isV3AuthEnabled = handler.v3.auth.isEnabled
+            notice.clientURLs = handler.members.member(handler.members.localID)?.clientURLs ?? []
+        }
+        guard notice != UserNotice(), case .protobuf(let request) = call.request?.payload,
+            (try? UserNotice(decoding: request))?.isRequested == true
+        else { return call.respond(response) }
+        var bytes: [UInt8] = []
+        response.encode(into: &bytes)
+        notice.encode(into: &bytes)
+        call.send(size: bytes.count) { $0 += bytes }
+        call.finish()
     }
 }

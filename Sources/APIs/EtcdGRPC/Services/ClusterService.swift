@@ -23,7 +23,7 @@ package enum ClusterService {
             },
             .unary(service, "MemberRemove", gateway: "/v3/cluster/member/remove") {
                 (request: MemberRemoveRequest, call: ServerCall<MemberRemoveResponse>) in
-                change(call, handler) { address in
+                change(call, handler, .administrator) { address in
                     handler.cluster.removeMember(MemberID(request.id), address: address)
                 } response: { members in
                     MemberRemoveResponse(header: header(handler), members: members)
@@ -38,7 +38,7 @@ package enum ClusterService {
                 }
                 // The entry contains the member's role, which a promotion may just have changed.
                 call.catchUp(on: handler, isLocal: true) {
-                    change(call, handler) { address in
+                    change(call, handler, .peerURL) { address in
                         handler.cluster.updateMember(
                             MemberID(request.id), peerURLs: request.peerURLs, address: address)
                     } response: { members in
@@ -69,7 +69,7 @@ package enum ClusterService {
         guard areValid(request.peerURLs) else {
             return call.fail(ServerError.memberURLsInvalid)
         }
-        if let rejection = handler.access.adminPermissionError(call.context) {
+        if let rejection = handler.access.denial(.peerURL, call.context) {
             return call.fail(rejection)
         }
         var added: Member?
@@ -115,11 +115,11 @@ package enum ClusterService {
     }
 
     private static func change<Response: ProtobufMessage>(
-        _ call: ServerCall<Response>, _ handler: RequestHandler,
+        _ call: ServerCall<Response>, _ handler: RequestHandler, _ requirement: Requirement,
         start: (ReplyAddress) -> Result<RequestID, ServerError>,
         response: @escaping ([ClusterMember]) -> Response
     ) {
-        if let rejection = handler.access.adminPermissionError(call.context) {
+        if let rejection = handler.access.denial(requirement, call.context) {
             return call.fail(rejection)
         }
         call.wait(on: handler, start) { reply in
@@ -140,7 +140,7 @@ package enum ClusterService {
                     header: header(handler),
                     members: handler.members.list.map { ClusterMember($0) }))
         }
-        if let rejection = handler.access.authenticationError(call.context) {
+        if let rejection = handler.access.denial(.user, call.context) {
             return call.fail(rejection)
         }
         guard request.linearizable else { return response() }
@@ -155,7 +155,7 @@ package enum ClusterService {
         _ request: MemberPromoteRequest, _ call: ServerCall<MemberPromoteResponse>,
         _ handler: RequestHandler, _ relay: any PromotionRelay
     ) {
-        if let rejection = handler.access.adminPermissionError(call.context) {
+        if let rejection = handler.access.denial(.administrator, call.context) {
             return call.fail(rejection)
         }
         func response(_ members: [Member]) {

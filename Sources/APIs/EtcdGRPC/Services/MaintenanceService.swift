@@ -19,7 +19,7 @@ package enum MaintenanceService {
     ) -> [MethodDescriptor] {
         var status = MethodDescriptor.unary(service, "Status", gateway: "/v3/maintenance/status") {
             (_: StatusRequest, call: ServerCall<StatusResponse>) in
-            if let rejection = handler.access.authenticationError(call.context) {
+            if let rejection = handler.access.denial(.user, call.context) {
                 return call.fail(rejection)
             }
             call.respond(handler.maintenance.statusResponse())
@@ -77,8 +77,8 @@ package enum MaintenanceService {
                 (request: AlarmRequest, call: ServerCall<AlarmResponse>) in
                 let rejection =
                     request.action == .get
-                    ? handler.access.authenticationError(call.context)
-                    : handler.access.adminPermissionError(call.context)
+                    ? handler.access.denial(.user, call.context)
+                    : handler.access.denial(.administrator, call.context)
                 if let rejection { return call.fail(rejection) }
                 call.waitForResult(
                     on: handler,
@@ -102,9 +102,10 @@ package enum MaintenanceService {
     }
 
     private static func isAllowed<Response: ProtobufMessage>(
-        _ call: ServerCall<Response>, _ handler: RequestHandler
+        _ call: ServerCall<Response>, _ handler: RequestHandler,
+        _ requirement: Requirement = .administrator
     ) -> Bool {
-        guard let rejection = handler.access.adminPermissionError(call.context) else { return true }
+        guard let rejection = handler.access.denial(requirement, call.context) else { return true }
         call.fail(rejection)
         return false
     }
@@ -131,7 +132,7 @@ package enum MaintenanceService {
         _ call: ServerCall<SnapshotResponse>, _ handler: RequestHandler,
         _ background: any BackgroundPool
     ) {
-        guard isAllowed(call, handler) else { return }
+        guard isAllowed(call, handler, .database) else { return }
         // No request timeout applies, because operators want a backup just when a disk is slow.
         call.waitWithoutID(on: handler, timeoutMilliseconds: nil) { address in
             handler.maintenance.openDatabase(address: address)
@@ -139,6 +140,8 @@ package enum MaintenanceService {
             guard case .database(let database, _, _) = reply else {
                 return call.fail(ServerError.unknownMethod)
             }
+            // The database may be newer than an authentication that was enabled meanwhile.
+            guard isAllowed(call, handler, .database) else { return }
             DatabaseStream(
                 call, database, version: handler.versions.storageVersionText, background,
                 durations: handler.v3.metrics.databasesSent

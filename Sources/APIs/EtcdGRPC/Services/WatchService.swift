@@ -70,14 +70,18 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     func receive(_ request: WatchRequest) {
         guard handle != nil, let request = request.request else { return }
         guard case .create(let create) = request,
-            handler.access.watchPermissionError(create, call.context) != nil
+            handler.access.denial(.watch(key: create.key, end: create.rangeEnd), call.context)
+                != nil
         else { return serve(request, rejection: nil) }
         // This member may not have applied the client's authentication or a grant yet.
         awaitsBarrier = true
         holdRequests()
         call.catchUp(on: handler, isLocal: true) { [self] in
             awaitsBarrier = false
-            serve(request, rejection: handler.access.watchPermissionError(create, call.context))
+            serve(
+                request,
+                rejection: handler.access.denial(
+                    .watch(key: create.key, end: create.rangeEnd), call.context))
             resumeRequests()
         }
     }

@@ -3,6 +3,7 @@
 import EtcdConsole
 import EtcdHTTPServer
 import EtcdRequestDispatch
+import EtcdRequests
 import NIOCore
 import RuntimeCore
 
@@ -40,7 +41,8 @@ struct ConsoleHandler: Sendable {
     ]
 
     let cluster: ClusterStatus
-    let access: V2Access
+    let handler: RequestHandler
+    let access: HTTPAccess
 
     /// Serves a file of the page, the status or the findings. `name` is the part of the path after
     /// `/console/`.
@@ -67,8 +69,9 @@ struct ConsoleHandler: Sendable {
         _ exchange: Exchange, _ document: @escaping (any EventLoop) -> EventLoopFuture<[UInt8]>
     ) {
         let fields = ConsoleHandler.protection + [("Cache-Control", "no-store")]
-        access.checkLogin(exchange) { api in
-            if let api {
+        access.check(exchange, .console) { caller in
+            if caller == nil {
+                let api = handler.access.hasOnlyV2Users ? "v2" : "v3"
                 return exchange.respond(
                     status: 401, contentType: ContentType.json,
                     body: Array("{\"login\":\"\(api)\"}".utf8), extra: fields)

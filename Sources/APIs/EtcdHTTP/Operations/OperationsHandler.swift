@@ -1,9 +1,11 @@
 //  /version, /metrics and /debug/vars (Protocol/http-v2.md 8).
 
+import EtcdAuth
 import EtcdHTTPServer
 import EtcdMembership
 import EtcdReplica
 import EtcdRequests
+import EtcdStateMachine
 import JSON
 import NIOCore
 import Raft
@@ -37,6 +39,15 @@ struct OperationsHandler: Sendable {
     func serveMetrics(_ exchange: Exchange) {
         metrics.serve(
             exchange.head, exchange.client.responder, headers: exchange.client.headers([]))
+    }
+
+    /// Serves the metrics of the locked-out clients with their addresses.
+    func serveLockouts(_ exchange: Exchange) {
+        guard exchange.allows(["GET"]) else { return }
+        var text = MetricsText()
+        // Without authentication, the caller need not be root.
+        handler.authLog.lockedOut.write(into: &text, withClients: handler.v3.auth.isEnabled)
+        exchange.respond(status: 200, contentType: ContentType.metrics, body: text.bytes)
     }
 
     func serveVariables(_ exchange: Exchange) {

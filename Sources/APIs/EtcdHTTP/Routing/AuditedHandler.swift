@@ -94,7 +94,7 @@ package struct AuditedHandler: HTTPHandler {
         where path.count > prefix.count && path.prefix(prefix.count) == prefix {
             record.set(name, path.dropFirst(prefix.count))
         }
-        let credentials = BasicCredentials(head.headers.first(name: "authorization") ?? "")
+        let credentials = head.basicCredentials
         let context = CallContext(token: credentials == nil ? head.token : nil)
         let audit = PendingRecord(record, trail) { [handler] in handler.access.auditedUser(context)
         }

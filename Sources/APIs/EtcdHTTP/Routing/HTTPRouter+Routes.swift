@@ -2,6 +2,7 @@
 
 import EtcdDataDirectory
 import EtcdHTTPServer
+import EtcdRequests
 import NIOCore
 import RuntimeCore
 
@@ -45,18 +46,17 @@ extension HTTPRouter {
             return
         }
         let text = path.text
-        if serveHealth(exchange, text) { return }
-        if surface == .clients, serveOperations(exchange, text) { return }
-        if surface == .clients, settings.servesV2, text == "/config/local/log" {
-            let content = bytes(of: body)
-            members.access.checkRoot(exchange) { isRoot in
-                isRoot
-                    ? self.operations.changeLogLevel(exchange, body: content)
-                    : self.members.access.reject(exchange)
-            }
-            return
+        if let page = page(at: text, for: exchange, body) {
+            return access.require(page.requirement, exchange) { page.serve(exchange) }
         }
-        if surface == .clients, settings.servesV2, serveV2(exchange, text, body) { return }
+        if surface == .clients, let console, let name = text.dropping("/console/") {
+            return console.serve(exchange, name: name)
+        }
+        if surface == .clients, settings.servesV2,
+            let name = text == "/v2/members" ? "" : text.dropping("/v2/members/")
+        {
+            return members.serve(exchange, name: name, body: bytes(of: body))
+        }
         exchange.respondNotFound()
     }
 
@@ -78,44 +78,65 @@ extension HTTPRouter {
         keys.serve(exchange, key: key, form: form)
     }
 
-    /// Serves the paths that every listener has.
-    private func serveHealth(_ exchange: Exchange, _ path: String) -> Bool {
-        switch path {
-        case "/metrics": operations.serveMetrics(exchange)
-        case "/health": health.serveHealth(exchange)
-        case "/livez": health.serve(exchange, page: "livez", checks: HealthCheck.liveness)
-        case "/readyz": health.serve(exchange, page: "readyz", checks: HealthCheck.readiness)
-        default: return serveOneCheck(exchange, path)
+    /// A path that needs the same of its caller for every method.
+    private struct Page {
+        let requirement: Requirement
+        let serve: (Exchange) -> Void
+
+        init(_ requirement: Requirement, _ serve: @escaping (Exchange) -> Void) {
+            self.requirement = requirement
+            self.serve = serve
         }
-        return true
     }
 
-    /// Serves `/livez/NAME` and `/readyz/NAME`.
-    private func serveOneCheck(_ exchange: Exchange, _ path: String) -> Bool {
-        let pages = [("livez", HealthCheck.liveness), ("readyz", HealthCheck.readiness)]
-        for (page, checks) in pages where path.hasPrefix("/\(page)/") {
-            let name = path.dropFirst(page.utf8.count + 2)
-            guard let check = checks.first(where: { $0.rawValue == name }) else { return false }
-            health.serve(exchange, page: page, checks: [check])
-            return true
-        }
-        return false
+    private func page(at path: String, for exchange: Exchange, _ body: ByteBuffer) -> Page? {
+        if let page = monitoringPage(at: path) { return page }
+        guard surface == .clients else { return nil }
+        return operationsPage(at: path, isForBrowser: isFromBrowser(exchange))
+            ?? (settings.servesV2 ? v2Page(at: path, body) : nil)
     }
 
-    private func serveOperations(_ exchange: Exchange, _ path: String) -> Bool {
-        switch path {
-        case "/version": operations.serveVersion(exchange)
-        case "/debug/vars": operations.serveVariables(exchange)
-        case MemberWait.relayPath where waitingPeers != nil: waitingPeers?.serve(exchange)
-        case "/" where console != nil && isFromBrowser(exchange):
-            exchange.respondEmpty(status: 302, extra: [("Location", "console/")])
-        case "/console" where console != nil:
-            exchange.respondEmpty(status: 301, extra: [("Location", "console/")])
-        default:
-            guard let console, path.hasPrefix("/console/") else { return false }
-            console.serve(exchange, name: String(path.dropFirst("/console/".utf8.count)))
+    /// Returns one of the pages that every listener has.
+    private func monitoringPage(at path: String) -> Page? {
+        if path == "/metrics" { return Page(.nothing, operations.serveMetrics) }
+        if path == "/health" { return Page(.nothing, health.serveHealth) }
+        for (page, all) in [("/livez", HealthCheck.liveness), ("/readyz", HealthCheck.readiness)] {
+            let checks = path == page ? all : all.filter { path == "\(page)/\($0.rawValue)" }
+            if checks.isEmpty { continue }
+            return Page(.nothing) {
+                self.health.serve($0, page: String(page.dropFirst()), checks: checks)
+            }
         }
-        return true
+        return nil
+    }
+
+    private func operationsPage(at path: String, isForBrowser: Bool) -> Page? {
+        func toConsole(_ status: Int) -> Page {
+            Page(.nothing) { $0.respondEmpty(status: status, extra: [("Location", "console/")]) }
+        }
+        return switch path {
+        case "/version": Page(.nothing, operations.serveVersion)
+        case "/debug/vars": Page(.nothing, operations.serveVariables)
+        case LockedOutClients.path: Page(.administrator, operations.serveLockouts)
+        case MemberWait.relayPath: waitingPeers.map { Page(.nothing, $0.serve) }
+        case "/" where console != nil && isForBrowser: toConsole(302)
+        case "/console" where console != nil: toConsole(301)
+        default: nil
+        }
+    }
+
+    private func v2Page(at path: String, _ body: ByteBuffer) -> Page? {
+        switch path {
+        case "/v2/machines": Page(.v2Status, members.serveMachines)
+        case "/v2/stats/self": Page(.v2Status, stats.serveSelf)
+        case "/v2/stats/leader": Page(.v2Status, stats.serveLeader)
+        case "/v2/stats/store": Page(.v2Status, stats.serveStore)
+        case "/config/local/log":
+            Page(.v2Administrator) {
+                self.operations.changeLogLevel($0, body: self.bytes(of: body))
+            }
+        default: nil
+        }
     }
 
     /// Returns whether the request comes from a browser. Only browsers are redirected from `/` to
@@ -123,25 +144,6 @@ extension HTTPRouter {
     private func isFromBrowser(_ exchange: Exchange) -> Bool {
         ["GET", "HEAD"].contains(exchange.method)
             && exchange.head.headers.listItems("accept").contains { $0.hasPrefix("text/html") }
-    }
-
-    private func serveV2(_ exchange: Exchange, _ path: String, _ body: ByteBuffer) -> Bool {
-        func read(_ serve: @escaping (Exchange) -> Void) {
-            members.access.whenReader(exchange) { serve(exchange) }
-        }
-        switch path {
-        case "/v2/members": members.serve(exchange, name: "", body: bytes(of: body))
-        case "/v2/machines": read(members.serveMachines)
-        case "/v2/stats/self": read(stats.serveSelf)
-        case "/v2/stats/leader": read(stats.serveLeader)
-        case "/v2/stats/store": read(stats.serveStore)
-        default:
-            let prefix = "/v2/members/"
-            guard path.hasPrefix(prefix) else { return false }
-            let name = String(path.dropFirst(prefix.count))
-            members.serve(exchange, name: name, body: bytes(of: body))
-        }
-        return true
     }
 
     private func redirect(_ exchange: Exchange, to location: String, link: String) {
@@ -161,5 +163,12 @@ extension HTTPRouter {
 
     private func bytes(of body: ByteBuffer) -> Bytes {
         body.readableBytes == 0 ? .empty : Bytes(Array(body.readableBytesView))
+    }
+}
+
+extension String {
+    /// Returns the text after `prefix`; `nil` if it has no such prefix.
+    fileprivate func dropping(_ prefix: String) -> String? {
+        hasPrefix(prefix) ? String(dropFirst(prefix.count)) : nil
     }
 }

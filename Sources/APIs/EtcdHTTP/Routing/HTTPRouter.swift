@@ -3,6 +3,7 @@
 import EtcdAuth
 package import EtcdHTTPServer
 import EtcdMembership
+import EtcdProto
 package import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
@@ -71,18 +72,14 @@ package final class HTTPRouter: HTTPHandler {
         package var crossOrigins: [String]
         /// Whether the v2 API is enabled.
         package var servesV2: Bool
-        /// Whether `--enable-v2` is given. The v2 API then checks only the permissions that etcd
-        /// checks, instead of also requiring v3 users.
-        package var isV2Open: Bool
 
         package init(
             hostWhitelist: [String] = ["*"], crossOrigins: [String] = ["*"],
-            servesV2: Bool = true, isV2Open: Bool = false
+            servesV2: Bool = true
         ) {
             self.hostWhitelist = hostWhitelist
             self.crossOrigins = crossOrigins
             self.servesV2 = servesV2
-            self.isV2Open = isV2Open
         }
     }
 
@@ -110,7 +107,8 @@ package final class HTTPRouter: HTTPHandler {
     package let grpcHandler: (any GRPCServerHandler)?
     private let gateway: (any HTTPHandler)?
     let admission: RequestAdmission
-    private let v3AuthIsEnabled: @Sendable () -> Bool
+    let access: HTTPAccess
+    private let handler: RequestHandler
 
     package init(settings: Settings, surface: Surface, services: HTTPServices) {
         self.settings = settings
@@ -122,10 +120,10 @@ package final class HTTPRouter: HTTPHandler {
         let handler = services.handler
         admission = RequestAdmission(
             limits: surface == .clients ? services.limits : nil, handler: handler)
-        v3AuthIsEnabled = { handler.v3.auth.isEnabled }
+        self.handler = handler
         let responses = V2Responses(clusterID: handler.members.clusterID, status: handler.status)
-        let access = V2Access(
-            handler: handler, dispatchers: services.dispatchers, isExplicit: settings.isV2Open)
+        let access = HTTPAccess(handler: handler, dispatchers: services.dispatchers)
+        self.access = access
         keys = V2KeysHandler(
             handler: handler, dispatchers: services.dispatchers, responses: responses,
             access: access, admission: admission)
@@ -149,7 +147,7 @@ package final class HTTPRouter: HTTPHandler {
             ConsoleHandler(
                 cluster: ClusterStatus(
                     settings: console, handler: handler, servesV2: settings.servesV2),
-                access: access)
+                handler: handler, access: access)
         }
     }
 
@@ -175,7 +173,7 @@ package final class HTTPRouter: HTTPHandler {
     private func hasIgnoredCommonName(_ head: HTTPRequestHead) -> Bool {
         gateway != nil && head.connection.commonName?.isEmpty == false
             && (head.target.hasPrefix("/v3/") || head.target.hasPrefix("/v3beta/"))
-            && !usesLogin(head) && v3AuthIsEnabled()
+            && !usesLogin(head) && handler.v3.auth.isEnabled
     }
 
     /// Returns whether the request is an Authenticate request, comes from the console, or has a
@@ -204,7 +202,7 @@ package final class HTTPRouter: HTTPHandler {
         if head.method == "PUT" || head.method == "POST",
             let exchange = exchangeWithBody(head, responder)
         {
-            if members.access.lacksV3Root(head) { return plan(forRejecting: exchange) }
+            if deniesHead(of: exchange) { return plan(forRejecting: exchange) }
             let type = head.headers.first(name: "content-type")
             let isWanted =
                 MediaType.formReading(of: type) == .isForm
@@ -240,6 +238,21 @@ package final class HTTPRouter: HTTPHandler {
             client: ClientResponder(responder: responder, fields: fields))
     }
 
+    /// Returns whether v3 authentication rejects a write, whatever its body and its password are.
+    private func deniesHead(of exchange: Exchange) -> Bool {
+        guard handler.access.v3ProtectsV2 else { return false }
+        let head = exchange.head
+        guard exchange.path.prefix(Self.keysPath.count) == Self.keysPath else {
+            return access.deniesHead(head, .v2Administrator)
+        }
+        let key = exchange.path.dropFirst(Self.keysPath.count)
+        let path = V2KeysRequest.storePath(of: key)
+        // The body tells whether the path is that of a file or of a directory.
+        return [V2Method.put, .post].allSatisfy {
+            access.deniesHead(head, .v2Keys(V2Request(method: $0, path: path), key: key))
+        }
+    }
+
     /// Returns the plan for a request whose head shows that it is not permitted. The permission may
     /// have been granted by an entry that this member has not applied yet. So the body waits for a
     /// ReadIndex barrier, and is read only if the request is permitted then.
@@ -247,7 +260,7 @@ package final class HTTPRouter: HTTPHandler {
     /// The rejection is not left to `handle`: if authentication were disabled in between, `handle`
     /// would execute the request with an empty body.
     private func plan(forRejecting exchange: Exchange) -> HTTPBodyPlan {
-        if members.access.lacksRootWithoutLeader(exchange) {
+        if access.deniesWithoutLeader(exchange, .v2Administrator) {
             reject(exchange)
             return .ignore
         }
@@ -255,8 +268,8 @@ package final class HTTPRouter: HTTPHandler {
         let form = LongForm(exchange.head, readsAfter: decided.futureResult) {
             self.handle(exchange.head, body: $0, responder: exchange.client.responder)
         }
-        members.access.catchUp(exchange) { _ in
-            if !form.isPassedOn, self.members.access.lacksV3Root(exchange.head) {
+        access.catchUp(exchange) { _ in
+            if !form.isPassedOn, self.deniesHead(of: exchange) {
                 form.discard()
                 self.reject(exchange)
             }
@@ -270,7 +283,7 @@ package final class HTTPRouter: HTTPHandler {
         if exchange.path.prefix(HTTPRouter.keysPath.count) == HTTPRouter.keysPath {
             keys.rejectCredentials(exchange)
         } else {
-            members.access.reject(exchange)
+            access.reject(exchange)
         }
     }
 

@@ -2,6 +2,7 @@
 //  responses; `V2AuthChanges` makes the changes.
 
 import EtcdAuth
+import EtcdHTTPServer
 import EtcdNet
 import EtcdRequestDispatch
 import EtcdRequests
@@ -9,6 +10,8 @@ import EtcdStateMachine
 import EtcdV2Store
 import JSON
 import RuntimeCore
+
+import struct NIOHTTP1.HTTPHeaders
 
 struct V2AuthHandler: Sendable {
     static let methods = ["GET", "PUT", "DELETE"]
@@ -20,13 +23,14 @@ struct V2AuthHandler: Sendable {
     private static let listBytesMax = 16 << 20
 
     let handler: RequestHandler
-    let access: V2Access
+    let access: HTTPAccess
     let changes: V2AuthChanges
     /// The cluster ID in lower-case hexadecimal.
     let clusterID: String
 
     init(
-        handler: RequestHandler, dispatchers: ReplyDispatchers, access: V2Access, clusterID: String
+        handler: RequestHandler, dispatchers: ReplyDispatchers, access: HTTPAccess,
+        clusterID: String
     ) {
         self.handler = handler
         self.access = access
@@ -62,8 +66,8 @@ struct V2AuthHandler: Sendable {
     private func serveSwitch(_ exchange: Exchange) {
         guard exchange.allows(V2AuthHandler.methods) else { return }
         if exchange.method == "GET" {
-            return access.whenReader(exchange) {
-                respond(exchange, 200, Array("{\"enabled\":\(access.isEnabled)}\n".utf8))
+            return access.require(.v2Status, exchange) {
+                respond(exchange, 200, Array("{\"enabled\":\(handler.access.hasV2Users)}\n".utf8))
             }
         }
         whenRoot(exchange) {
@@ -155,7 +159,9 @@ struct V2AuthHandler: Sendable {
             case "PUT": putRole(exchange, name, body)
             case _ where isUsers:
                 changes.deleteUser(name, exchange) {
-                    respond(exchange, $0, logging: "deleted a user", ["user-name": name.text])
+                    respond(
+                        exchange, $0, logging: "deleted a user", ["user-name": name.text],
+                        changedUser: name)
                 }
             default:
                 changes.deleteRole(name, exchange) {
@@ -186,6 +192,7 @@ struct V2AuthHandler: Sendable {
         }
         exchange.client.audit?.record.set("change", Bytes(user.json(withPassword: false)))
         let existed = V2AuthRecords.user(name, in: handler.v2State) != nil
+        let hasPassword = !user.password.isEmpty
         changes.put(user, exchange) { outcome in
             switch outcome {
             case .success(let (user, isNew)):
@@ -193,7 +200,8 @@ struct V2AuthHandler: Sendable {
                 handler.authLog.v2Changed(
                     message, ["user-name": name.text], from: exchange.remoteAddress)
                 respond(
-                    exchange, isNew ? 201 : 200, user.json(withPassword: false) + [0x0A])
+                    exchange, isNew ? 201 : 200, user.json(withPassword: false) + [0x0A],
+                    changedUser: hasPassword ? name : nil)
             case .failure(let error): respond(exchange, error.status, error.message)
             }
         }
@@ -227,11 +235,9 @@ struct V2AuthHandler: Sendable {
     private func whenRoot(_ exchange: Exchange, _ body: @escaping () -> Void) {
         func check(_ failure: ServerError?) {
             if failure != nil { return respond(exchange, 500, "Internal Server Error") }
-            access.checkRoot(exchange) { isRoot in
-                isRoot ? body() : access.reject(exchange)
-            }
+            access.require(.v2Administrator, exchange, body)
         }
-        if access.lacksRootWithoutLeader(exchange) { return access.reject(exchange) }
+        if access.deniesWithoutLeader(exchange, .v2Administrator) { return access.reject(exchange) }
         exchange.method == "GET" ? check(nil) : access.catchUp(exchange, then: check)
     }
 
@@ -254,12 +260,12 @@ struct V2AuthHandler: Sendable {
     /// Responds to a change. If it has succeeded, logs etcd's `message` for it.
     private func respond(
         _ exchange: Exchange, _ outcome: Result<Void, V2AuthError>, logging message: String,
-        _ fields: [String: String] = [:]
+        _ fields: [String: String] = [:], changedUser: Bytes? = nil
     ) {
         switch outcome {
         case .success:
             handler.authLog.v2Changed(message, fields, from: exchange.remoteAddress)
-            respond(exchange, 200, [])
+            respond(exchange, 200, [], changedUser: changedUser)
         case .failure(let error): respond(exchange, error.status, error.message)
         }
     }
@@ -268,9 +274,19 @@ struct V2AuthHandler: Sendable {
         respond(exchange, status, messageJSON(message))
     }
 
-    private func respond(_ exchange: Exchange, _ status: Int, _ body: [UInt8]) {
-        exchange.respond(
-            status: status, contentType: ContentType.json, body: body,
-            extra: [(V2Responses.clusterIDHeader, clusterID)])
+    /// - Parameter changedUser: a user that was deleted or got a new password. A v3 user of that
+    ///   name is logged, and reported to a client that asks for it, as our etcdctl does.
+    private func respond(
+        _ exchange: Exchange, _ status: Int, _ body: [UInt8], changedUser: Bytes? = nil
+    ) {
+        var extra = [(V2Responses.clusterIDHeader, clusterID)]
+        if let name = changedUser?.text, handler.v3.auth.user(name) != nil {
+            handler.authLog.namesakeRemains(name, api: "v3", from: exchange.remoteAddress)
+            let header = "X-Etcd-Swift-V3-User"
+            if exchange.head.headers.first(name: header) != nil {
+                extra.append((header, handler.v3.auth.isEnabled ? "enabled" : "disabled"))
+            }
+        }
+        exchange.respond(status: status, contentType: ContentType.json, body: body, extra: extra)
     }
 }

@@ -19,12 +19,12 @@ final class V2KeysHandler: Sendable {
     let handler: RequestHandler
     let dispatchers: ReplyDispatchers
     let responses: V2Responses
-    private let access: V2Access
+    private let access: HTTPAccess
     private let admission: RequestAdmission
 
     init(
         handler: RequestHandler, dispatchers: ReplyDispatchers, responses: V2Responses,
-        access: V2Access, admission: RequestAdmission
+        access: HTTPAccess, admission: RequestAdmission
     ) {
         self.handler = handler
         self.dispatchers = dispatchers
@@ -59,10 +59,9 @@ final class V2KeysHandler: Sendable {
             if let failure { return responses.respond(exchange.client, failure: failure) }
             authorize(exchange, request, key: key)
         }
-        let isDenied = access.deniesWithoutLeader(exchange) {
-            access.checkKey(exchange, key: key, recursive: request.operation.recursive, then: $0)
+        if access.deniesWithoutLeader(exchange, .v2Keys(request.operation, key: key)) {
+            return rejectCredentials(exchange)
         }
-        if isDenied { return rejectCredentials(exchange) }
         switch request.operation.method {
         case .get: proceed(nil)
         case .quorumGet: access.awaitBarrier(exchange, then: proceed)
@@ -71,17 +70,16 @@ final class V2KeysHandler: Sendable {
     }
 
     private func authorize(_ exchange: Exchange, _ request: V2KeysRequest, key: Bytes) {
-        if access.isOpen { return perform(exchange, request, key: key) }
-        access.checkKey(exchange, key: key, recursive: request.operation.recursive) { isAllowed in
-            if isAllowed {
-                self.perform(exchange, request, key: key)
-            } else {
-                self.rejectCredentials(exchange)
-            }
+        if handler.access.areV2KeysOpen { return perform(exchange, request, key: key, Caller()) }
+        access.check(exchange, .v2Keys(request.operation, key: key)) { caller in
+            guard let caller else { return self.rejectCredentials(exchange) }
+            self.perform(exchange, request, key: key, caller)
         }
     }
 
-    private func perform(_ exchange: Exchange, _ request: V2KeysRequest, key: Bytes) {
+    private func perform(
+        _ exchange: Exchange, _ request: V2KeysRequest, key: Bytes, _ caller: Caller
+    ) {
         let operation = request.operation
         // A watcher takes memory for each level of its path, too.
         if operation.method == .put || operation.method == .post || operation.wait,
@@ -92,8 +90,8 @@ final class V2KeysHandler: Sendable {
         }
         guard admission.admits(exchange, key: key) else { return }
         switch operation.method {
-        case .get where operation.wait: watch(exchange, request, key: key)
-        case .get, .quorumGet: respondLocally(exchange, operation)
+        case .get where operation.wait: watch(exchange, request, key: key, caller)
+        case .get, .quorumGet: respondLocally(exchange, operation, caller)
         default:
             let size = operation.path.count + operation.value.count
             // The body is held twice.
@@ -103,8 +101,10 @@ final class V2KeysHandler: Sendable {
                     exchange.client, error: V2Error(.invalidField, cause: cause))
             }
             let bytes = Limits.executionCopies * size
-            guard bytes > MemoryBudget.smallBytes else { return write(exchange, request) }
-            exchange.withMemory(bytes, .execution) { self.write(exchange, request, holding: $0) }
+            guard bytes > MemoryBudget.smallBytes else { return write(exchange, request, caller) }
+            exchange.withMemory(bytes, .execution) {
+                self.write(exchange, request, caller, holding: $0)
+            }
         }
     }
 
@@ -126,18 +126,19 @@ final class V2KeysHandler: Sendable {
     ///
     /// - Parameter reservation: the memory for which the read has waited, if it has.
     private func respondLocally(
-        _ exchange: Exchange, _ read: V2Request, holding reservation: MemoryReservation? = nil
+        _ exchange: Exchange, _ read: V2Request, _ caller: Caller,
+        holding reservation: MemoryReservation? = nil
     ) {
         guard handler.v2.isLong(read) else {
             let result = handler.v2.get(read.path, recursive: read.recursive, sorted: read.sorted)
-            return respond(exchange, to: read, with: result, holding: reservation)
+            return respond(exchange, to: read, with: result, caller, holding: reservation)
         }
         ReplyWait.forWork(exchange, handler, dispatchers) { address in
             handler.v2.get(read, for: exchange.remoteAddress, address: address)
         } then: { [self] reply in
             switch reply {
             case .v2(let result, _, _):
-                respond(exchange, to: read, with: result, holding: reservation)
+                respond(exchange, to: read, with: result, caller, holding: reservation)
             case .failed(let error): responses.respond(exchange.client, failure: error)
             default: responses.respond(exchange.client, failure: .unknownMethod)
             }
@@ -146,12 +147,14 @@ final class V2KeysHandler: Sendable {
 
     private func respond(
         _ exchange: Exchange, to read: V2Request, with result: Result<V2Event, V2Error>,
+        _ caller: Caller,
         holding reservation: MemoryReservation?
     ) {
         defer { withExtendedLifetime(reservation) {} }
         var client = exchange.client
         switch result {
         case .success(var event):
+            guard maySee(event, caller) else { return rejectCredentials(exchange) }
             event.isExact = exchange.wantsExactBytes
             if let length = exchange.head.excerptBytes {
                 event.node.cutValues(to: length)
@@ -160,7 +163,7 @@ final class V2KeysHandler: Sendable {
             }
             if reservation == nil, let bytes = missingBytes(for: event, exchange.memory) {
                 return exchange.withMemory(bytes, .responses) {
-                    self.respondLocally(exchange, read, holding: $0)
+                    self.respondLocally(exchange, read, caller, holding: $0)
                 }
             }
             responses.respond(client, event: event, memory: exchange.memory)
@@ -176,7 +179,7 @@ final class V2KeysHandler: Sendable {
     }
 
     private func write(
-        _ exchange: Exchange, _ request: V2KeysRequest,
+        _ exchange: Exchange, _ request: V2KeysRequest, _ caller: Caller,
         holding reservation: MemoryReservation? = nil
     ) {
         let client = exchange.client
@@ -186,7 +189,9 @@ final class V2KeysHandler: Sendable {
         } then: { [self] reply in
             defer { withExtendedLifetime(reservation) {} }
             switch reply {
-            case .v2(.success(let event), let raftIndex, let raftTerm):
+            case .v2(.success(var event), let raftIndex, let raftTerm):
+                // A user who may only write gets no value that was there before.
+                if !maySee(event, caller) { event.removeValues(exceptNew: !event.isRefresh) }
                 // Only now the key of a POST is known.
                 client.audit?.record.keys = [
                     NamedKeys(event.node.key.dropFirst(V2KeysRequest.keyPrefix.count))
@@ -201,15 +206,20 @@ final class V2KeysHandler: Sendable {
         }
     }
 
-    private func watch(_ exchange: Exchange, _ request: V2KeysRequest, key: Bytes) {
-        let recursive = request.operation.recursive
+    private func maySee(_ event: V2Event, _ caller: Caller) -> Bool {
+        handler.access.denial(.v2Content(event), caller.context) == nil
+    }
+
+    private func watch(
+        _ exchange: Exchange, _ request: V2KeysRequest, key: Bytes, _ caller: Caller
+    ) {
         let waiter = V2WatchWaiter(
             v2State: handler.v2State, dispatcher: dispatchers.dispatcher(of: exchange.eventLoop),
             responder: exchange.client.responder, isStream: request.operation.stream,
             memory: exchange.memory, unsent: responses.unsent,
-            checkAccess: { [access] in
-                access.checkKey(exchange, key: key, recursive: recursive, then: $0)
-            })
+            isPermitted: { [access] in
+                access.stillPermits(caller, .v2Keys(request.operation, key: key))
+            }, maySee: { [self] in maySee($0, caller) })
         switch waiter.begin(request.operation) {
         case .success(let storeIndex):
             responses.startWatch(exchange.client, storeIndex: storeIndex)
@@ -231,5 +241,13 @@ extension V2NodeView {
     fileprivate mutating func cutValues(to length: Int) {
         value = value?.prefix(length)
         for index in nodes.indices { nodes[index].value = nodes[index].value?.prefix(length) }
+    }
+}
+
+extension V2Event {
+    /// Removes the values, for a client that may not read them.
+    mutating func removeValues(exceptNew: Bool = false) {
+        previous?.value = nil
+        if !exceptNew { node.value = nil }
     }
 }

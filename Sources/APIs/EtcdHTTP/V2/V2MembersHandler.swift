@@ -21,7 +21,7 @@ struct V2MembersHandler: Sendable {
 
     let handler: RequestHandler
     let dispatchers: ReplyDispatchers
-    let access: V2Access
+    let access: HTTPAccess
     /// The cluster ID in lower-case hexadecimal.
     let clusterID: String
 
@@ -31,14 +31,12 @@ struct V2MembersHandler: Sendable {
     func serve(_ exchange: Exchange, name: String, body: Bytes) {
         guard exchange.allows(V2MembersHandler.methods) else { return }
         if exchange.method == "GET" {
-            return access.whenReader(exchange) { read(exchange, name: name) }
+            return access.require(.v2Status, exchange) { read(exchange, name: name) }
         }
-        if access.lacksRootWithoutLeader(exchange) { return access.reject(exchange) }
+        if access.deniesWithoutLeader(exchange, .v2Administrator) { return access.reject(exchange) }
         access.catchUp(exchange) { failure in
             if let failure { return respond(exchange, failure, about: .none) }
-            access.checkRoot(exchange) { isRoot in
-                isRoot ? change(exchange, name: name, body: body) : access.reject(exchange)
-            }
+            access.require(.v2Administrator, exchange) { change(exchange, name: name, body: body) }
         }
     }
 

@@ -28,10 +28,11 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     private var parts: V2EventParts?
     private var charge: V2ResponseMemory.Charge?
     private var isEnding = false
-    /// Checks the client's permission again before events are sent; `nil` once the watch has ended.
-    private var checkAccess: AccessCheck?
-    /// Whether the backlog waits for the result of `checkAccess`.
-    private var isChecking = false
+    /// Returns whether the client may still watch the key.
+    private let isPermitted: () -> Bool
+    /// Returns whether the client may see the values of an event. It may not if it has the
+    /// permission for a directory, and the event is that of a file at the same path.
+    private let maySee: (V2Event) -> Bool
 
     private struct Pending {
         let event: V2Event
@@ -43,16 +44,15 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     /// Our sockets take far less.
     private static let socketBytes = 4 << 20
 
-    /// Reports, now or later on the event loop, whether the client may still read the key.
-    typealias AccessCheck = (@escaping (Bool) -> Void) -> Void
-
     init(
         v2State: V2State, dispatcher: ReplyDispatcher, responder: any HTTPResponder, isStream: Bool,
-        memory: ClientMemory, unsent: V2ResponseMemory, checkAccess: @escaping AccessCheck
+        memory: ClientMemory, unsent: V2ResponseMemory, isPermitted: @escaping () -> Bool,
+        maySee: @escaping (V2Event) -> Bool
     ) {
         self.memory = memory
         self.unsent = unsent
-        self.checkAccess = checkAccess
+        self.isPermitted = isPermitted
+        self.maySee = maySee
         self.v2State = v2State
         self.dispatcher = dispatcher
         self.responder = responder
@@ -97,12 +97,10 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         switch reply {
         case .v2Watch(let event):
             enqueue(event)
-            flushIfPermitted()
+            flush()
             // Ends the response to a slow client without an error, as in etcd.
             if isTooSlow { end() }
-        // Clients treat an empty long poll as a malformed response. A broken connection makes them
-        // retry.
-        default: if isStream { end() } else { memberStops() }
+        default: interrupt()
         }
     }
 
@@ -129,7 +127,9 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         backlogBytes -= pending.bytes
         charge = pending.charge
         if backlog.isEmpty, backlog.capacity > 16 { backlog.removeAll(keepingCapacity: false) }
-        return pending.event
+        var event = pending.event
+        if !maySee(event) { event.removeValues() }
+        return event
     }
 
     func timedOut(token: UInt64) {}
@@ -143,20 +143,19 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
 
     func memberStalls() { memberStops() }
 
-    /// Sends the backlog if the client may still read the key, and otherwise ends the watch. The
-    /// client's password or roles may have changed since the watch began. A client whose watch ends
-    /// retries its request, and receives the error then.
-    private func flushIfPermitted() {
-        if isChecking { return }
-        isChecking = true
-        checkAccess? { [self] isPermitted in
-            isChecking = false
-            if isPermitted { flush() } else if isStream { end() } else { memberStops() }
-        }
+    func usersChanged() { if !isPermitted() { interrupt() } }
+
+    /// Ends the watch without a further event. The client retries its request, and receives any
+    /// error then.
+    private func interrupt() {
+        // Clients treat an empty long poll as a malformed response. A broken connection makes them
+        // retry.
+        if isStream { end() } else { memberStops() }
     }
 
     private func flush() {
-        while token != nil, responder.isWritable, parts != nil || !(backlog.isEmpty || isChecking) {
+        while token != nil, responder.isWritable, parts != nil || !backlog.isEmpty {
+            if parts == nil, !isPermitted() { return interrupt() }
             var rest = parts.take() ?? V2Responses.parts(of: takeEvent())
             let part = rest.next(for: memory)
             if rest.isFinished { charge = nil } else { parts = rest }
@@ -185,7 +184,6 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         dispatcher.remove(self)
         watch = nil
         token = nil
-        checkAccess = nil
         parts = nil
         charge = nil
         backlog.removeAll()

@@ -58,6 +58,7 @@ package enum ConfigLoader {
         var problems = validation.problems
         var isGood: Bool { !problems.contains { $0.severity == .error } }
         if purpose == .check, isGood { problems += host.checkCertificates(config) }
+        if purpose == .check { problems += config.rootPassword.map(host.checkRootPassword) ?? [] }
         let details =
             ConfigReport.problems(problems, validation.settings)
             + validation.settings.hidingSecrets(in: ConfigReport.warnings(validation.notices))

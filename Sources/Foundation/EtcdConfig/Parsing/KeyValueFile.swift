@@ -11,6 +11,8 @@ struct KeyValueFile {
         let value: String
         /// The first line of the assignment, starting at 1.
         let line: Int
+        /// Why the value may differ from what its author has meant, which matters for a password.
+        var doubt: String?
     }
 
     /// The last assignment of each key.
@@ -19,6 +21,7 @@ struct KeyValueFile {
 
     private var rest: ArraySlice<UInt8>
     private var line = 1
+    private var doubt: String?
     private var positions: [String: Int] = [:]
 
     init(_ text: String) {
@@ -43,13 +46,15 @@ struct KeyValueFile {
             }
             _ = next()
             let after = (rest, line)
+            doubt = nil
             let value = value().map { String(decoding: $0, as: UTF8.self) }
             if let value, !value.contains("\nETCD_") {
                 let position = positions[key] ?? entries.count
                 positions[key] = position
                 entries.replaceSubrange(
                     position..<min(position + 1, entries.count),
-                    with: [Entry(key: key, value: value, line: start)])
+                    with: [Entry(key: key, value: value, line: start, doubt: doubt)]
+                )
             } else {
                 // Parse the following lines anyway, to report their errors.
                 (rest, line) = after
@@ -83,6 +88,10 @@ struct KeyValueFile {
             case UInt8(ascii: "'"), UInt8(ascii: "\""):
                 guard let part = quoted(by: byte) else { return nil }
                 value += part
+                if !rest.prefix(while: { !Self.isLineEnd($0) }).allSatisfy(Self.isBlank) {
+                    doubt =
+                        "has text after its closing quote; put only the value in one pair of quotes"
+                }
             case _ where KeyValueFile.isBlank(byte): _ = next()
             default: return value + unquoted()
             }
@@ -98,7 +107,12 @@ struct KeyValueFile {
         while let byte = rest.first, !KeyValueFile.isLineEnd(byte) {
             _ = next()
             if byte == UInt8(ascii: "\\") {
-                if let escaped = next(), !KeyValueFile.isLineEnd(escaped) { text.append(escaped) }
+                if let escaped = next(), !KeyValueFile.isLineEnd(escaped) {
+                    text.append(escaped)
+                    if !"\"'\\`$ #".utf8.contains(escaped) {
+                        doubt = "would lose a backslash; put the value in single quotes"
+                    }
+                }
                 length = text.count
             } else {
                 text.append(byte)

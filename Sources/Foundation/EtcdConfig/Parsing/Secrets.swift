@@ -59,12 +59,15 @@ extension Setting {
         "distributed-tracing-address", "initial-cluster",
     ]
 
+    /// Whether the value is a password, or may be `NAME:PASSWORD`.
+    var hasPassword: Bool { name == "discovery-password" || name == "discovery-user" }
+
     var hasAddresses: Bool { kind == .urls || Setting.addresses.contains(name) }
 
     /// Returns a value of this setting with its secrets masked.
     func shown(_ text: String) -> String {
         switch name {
-        case "discovery-password", "discovery-user": Secrets.mask
+        case _ where hasPassword: Secrets.mask
         // Users may write `name:password` here by mistake, as for etcdctl.
         case "join-user" where text.contains(":"): Secrets.mask
         case "backup-recipients": Secrets.hidingAgeKeys(in: text)
@@ -82,8 +85,9 @@ extension Setting {
                 pending = nil
                 continue
             }
-            let parts = word.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-                .map(String.init)
+            let parts = word.utf8.split(
+                separator: UInt8(ascii: "="), maxSplits: 1, omittingEmptySubsequences: false
+            ).map { String(decoding: $0, as: UTF8.self) }
             let name = parts.first.map { $0.drop { $0 == "-" } } ?? ""
             guard word.hasPrefix("-"), let setting = Setting.named(String(name)) else {
                 shown.append(Secrets.hidden(in: word))

@@ -53,6 +53,11 @@ extension SettingSources {
             let place = "\(path):\(entry.line)"
             let upper = entry.key.uppercased().replacing("-", with: "_")
             let variable = upper.hasPrefix("ETCD_") ? upper : "ETCD_" + upper
+            if [RootPasswordSource.variable, RootPasswordSource.fileVariable].contains(variable) {
+                rootPasswordEntries[variable] = entry.value
+                if let doubt = entry.doubt { problem(variable, "\(place): \(entry.key) \(doubt)") }
+                continue
+            }
             guard let (name, setting) = Setting.with(variable: variable) else {
                 warn(
                     entry.key, "unrecognized key in the configuration file",
@@ -60,6 +65,10 @@ extension SettingSources {
                 continue
             }
             if entry.value.isEmpty { continue }
+            if let doubt = entry.doubt, setting.hasPassword {
+                problem(setting.name, "\(place): \(entry.key) \(doubt)")
+                continue
+            }
             do {
                 let value = try setting.read(entry.value)
                 assign(

@@ -11,6 +11,8 @@ struct SettingSources {
     /// The errors in the syntax of the command line. The program exits with code 2 for these
     /// errors, and with code 1 for the errors in `problems`.
     var flagErrors: [String] = []
+    /// The variables for the password of root in a KEY=VALUE file.
+    var rootPasswordEntries: [String: String] = [:]
     private let arguments: MemberArguments
     private let environment: [String: String]
 
@@ -24,6 +26,10 @@ struct SettingSources {
     var configFile: String? {
         if let path = arguments.configFile, !path.isEmpty { return path }
         return environment["ETCD_CONFIG_FILE"].flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    var rootPassword: RootPasswordSource? {
+        RootPasswordSource(environment) ?? RootPasswordSource(rootPasswordEntries)
     }
 
     /// Reads all settings from the file, the variables and the flags.
@@ -121,7 +127,7 @@ struct SettingSources {
     }
 
     /// Warns about an unknown `ETCD_*` variable. The value is not logged, because it may be a
-    /// password, such as `ETCD_ROOT_PASSWORD` of other container images.
+    /// password.
     private mutating func reportUnknownVariable(_ variable: String) {
         if Setting.otherVariables.contains(variable) {
             if variable == "ETCD_VERSION" {

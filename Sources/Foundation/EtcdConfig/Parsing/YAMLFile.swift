@@ -53,6 +53,12 @@ struct YAMLFile {
         for (name, value, line) in mapping.pairs {
             let key = prefix + name
             try count(key, line)
+            // Such a value would lose its brackets, or become a key.
+            if !value.isScalar, Setting.with(yamlKey: key)?.setting.hasPassword == true {
+                let defect = "is not a text in YAML; put it in single quotes"
+                entries.append(Entry(key: key, text: Secrets.mask, line: line, defect: defect))
+                continue
+            }
             switch value.content {
             case .mapping(let inner): try flatten(inner, below: key + ".")
             case .binary:

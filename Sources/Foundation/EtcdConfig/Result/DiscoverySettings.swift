@@ -61,9 +61,9 @@ extension Settings {
     private var registry: DiscoverySettings.Registry {
         var user = text("discovery-user")
         var password = text("discovery-password")
-        if password.isEmpty, let colon = user.firstIndex(of: ":") {
-            password = String(user[user.index(after: colon)...])
-            user = String(user[..<colon])
+        if password.isEmpty, case (let name, let given?) = PasswordText.split(user) {
+            user = name
+            password = given
         }
         return DiscoverySettings.Registry(
             token: text("discovery-token").trimmingBlanks,

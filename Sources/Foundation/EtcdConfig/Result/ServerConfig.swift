@@ -235,6 +235,9 @@ package struct ServerConfig: Sendable, Hashable {
     package let logOutputs: [LogOutput]
     /// The settings of log rotation; `nil` if it is off.
     package let logRotation: LogRotation?
+
+    /// If it is not `nil`, the member enables authentication before it serves clients.
+    package var rootPassword: RootPasswordSource?
 }
 
 extension ServerConfig {

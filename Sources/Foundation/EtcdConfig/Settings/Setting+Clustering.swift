@@ -27,9 +27,9 @@ extension Setting {
             "pre-vote", .bool, "true", .clustering,
             "Use Raft's pre-vote, so that a member that reconnects does not cause an election."),
         Setting(
-            "enable-v2", .bool, "true", .clustering,
-            "Serve the v2 API. Setting it to true explicitly also exempts the v2 API from v3 "
-                + "authentication."),
+            "enable-v2", .bool, "", .clustering,
+            "Unset, the v2 API is served, and v3 authentication protects it. false turns it off. "
+                + "true opens it to all clients despite v3 authentication, as in etcd."),
         Setting(
             "v2-deprecation",
             .choice([

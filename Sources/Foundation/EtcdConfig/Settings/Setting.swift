@@ -160,6 +160,6 @@ extension Setting {
     /// `ETCD_*` variables that are not settings.
     package static let otherVariables: Set<String> = [
         "ETCD_CONFIG_FILE", "ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY",
-        Platform.imageVariable,
+        Platform.imageVariable, RootPasswordSource.variable, RootPasswordSource.fileVariable,
     ]
 }

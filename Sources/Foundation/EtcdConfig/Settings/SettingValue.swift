@@ -20,7 +20,7 @@ extension Setting {
     ///   booleans.
     package func read(_ text: String) throws(ValueError) -> SettingValue {
         switch kind {
-        case .string: return .text(text)
+        case .string: return .text(hasPassword ? try PasswordText.read(value: text) : text)
         case .bool: return .flag(try GoSyntax.bool(text))
         case .uint(let bits): return .unsigned(try unsigned(text, bits: bits))
         case .int: return .signed(try GoSyntax.signed(text))
@@ -62,6 +62,8 @@ extension Setting {
 
     /// The default value. A computed default is returned unexpanded, such as `${name}.etcd`.
     package var standardValue: SettingValue {
+        // A flag without a default has a meaning of its own while it is not set.
+        if kind == .bool, standard.isEmpty { return .text("") }
         do {
             return try read(standard)
         } catch {

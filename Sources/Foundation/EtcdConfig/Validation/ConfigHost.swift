@@ -20,6 +20,8 @@ package struct ConfigHost {
     /// Returns the problems of the TLS files that a valid configuration names. Only `config check`
     /// calls it, because a startup loads these files itself.
     package var checkCertificates: (ServerConfig) -> [ConfigProblem] = { _ in [] }
+    /// Returns the problems of the password of root. Only `config check` calls it, too.
+    package var checkRootPassword: (RootPasswordSource) -> [ConfigProblem] = { _ in [] }
 
     package init(
         defaultAddress: @escaping () -> String? = { nil },

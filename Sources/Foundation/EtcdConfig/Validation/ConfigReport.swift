@@ -52,12 +52,27 @@ enum ConfigReport {
             }
             text += "\n"
         }
+        text += config.rootPassword.map(lines) ?? ""
         let problems = validation.problems
         text += "# \(count(problems))\n"
         for line in self.problems(problems, settings).split(separator: "\n") {
             text += "# \(line)\n"
         }
         return text
+    }
+
+    /// A password is printed empty, so that a member does not start from this file without it.
+    private static func lines(of password: RootPasswordSource) -> String {
+        switch password {
+        case .file(let path):
+            "\(RootPasswordSource.fileVariable)=\(KeyValueFile.quoted(path))\n\n"
+        case .text:
+            """
+            # The password is hidden. Fill it in before you use this file.
+            #\(RootPasswordSource.variable)="\(Secrets.mask)"
+            \(RootPasswordSource.variable)=""\n\n
+            """
+        }
     }
 
     private static func effective(

@@ -12,7 +12,9 @@ struct ConfigValidation {
     init(_ sources: SettingSources, host: ConfigHost) {
         let findings = ConfigDiagnostics(sources)
         settings = sources.settings
-        config = settings.serverConfig(CheckedSettings(settings, host: host, findings))
+        var config = settings.serverConfig(CheckedSettings(settings, host: host, findings))
+        config.rootPassword = sources.rootPassword
+        self.config = config
         ProtectionRules(settings: settings, findings: findings).checkPeerPort(config, host: host)
         problems = findings.problems
         notices = findings.notices

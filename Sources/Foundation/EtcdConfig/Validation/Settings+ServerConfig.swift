@@ -76,7 +76,7 @@ extension Settings {
             clientTLS: checked.tls.client,
             peerTLS: checked.tls.peer,
             selfSignedCertYears: unsigned("self-signed-cert-validity"),
-            enableV2: flag("enable-v2"),
+            enableV2: !isSet("enable-v2") || flag("enable-v2"),
             isV2Open: isV2Open,
             cors: list("cors"),
             hostWhitelist: list("host-whitelist"),

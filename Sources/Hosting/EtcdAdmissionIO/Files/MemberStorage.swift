@@ -195,6 +195,7 @@ extension ReplicaConfiguration {
             maxTxnOperations: config.maxTxnOperations, compaction: AutoCompactor.Mode(config),
             snapshotDirectory: DataDirectory(config).snapshots, serverVersion: release)
         servesV2 = config.enableV2
+        isV2Open = config.isV2Open
         memory = AvailableMemory.shares()
         leaderPriority = config.leaderPriority
         changesLeaderProactively = config.changesLeaderProactively

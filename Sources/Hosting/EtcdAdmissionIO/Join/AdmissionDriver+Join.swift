@@ -85,7 +85,7 @@ extension AdmissionDriver {
         case (.remove(let id), let client?): try await client.remove(id)
         case (.add(let isLearner), let client?):
             let (member, cluster) = try await client.add(
-                local.settings.newcomer.peerURLs, isLearner: isLearner)
+                local.settings.newcomer.peerURLs, isLearner: isLearner, peers: queries)
             return .added(member, cluster)
         case (.readLeaderless(let attempt), _):
             return .leaderless(await clusterWithoutLeader(join, attempt: attempt))

@@ -157,15 +157,45 @@ struct JoinClient: Sendable {
         await metrics.memberWithoutLeader(at: endpoints, timeout: Self.reportTimeout)
     }
 
-    func add(_ peerURLs: [String], isLearner: Bool) async throws(GRPCStatus) -> (
-        Member, RunningCluster
-    ) {
-        let response = try await call(
-            MemberAddRequest(peerURLs: peerURLs, isLearner: isLearner))
+    /// - Parameter peers: for a ticket from a peer port, if only v2 authentication is enabled.
+    func add(_ peerURLs: [String], isLearner: Bool, peers: ClusterQueries)
+        async throws(GRPCStatus) -> (Member, RunningCluster)
+    {
+        let request = MemberAddRequest(peerURLs: peerURLs, isLearner: isLearner)
+        let response: MemberAddResponse
+        do throws(GRPCStatus) {
+            response = try await call(request)
+        } catch {
+            guard error.message == ServerError.needsV2Root.text else { throw error }
+            response = try await callWithTicket(request, peers: peers)
+        }
         guard let member = response.member else {
             throw GRPCStatus(.internal, "the response to MemberAdd has no member")
         }
         return (Member(member), RunningCluster(response.members, response.header))
+    }
+
+    /// Sends a request with a ticket from the peer port of the endpoint's member.
+    private func callWithTicket(_ request: MemberAddRequest, peers: ClusterQueries)
+        async throws(GRPCStatus) -> MemberAddResponse
+    {
+        let list = try await call(MemberListRequest())
+        let urls = list.members.first { $0.id == list.header?.memberID }?.peerURLs ?? []
+        for url in urls {
+            guard let ticket = await peers.joinTicket(from: url, timeout: Self.reportTimeout)
+            else { continue }
+            do throws(GRPCStatus) {
+                let options = CallOptions(deadline: .now() + Self.timeout, token: ticket)
+                return try await client.call(request.method, request, options: options)
+            } catch {
+                // A proxy may have chosen another member this time.
+                if error.message != ServerError.needsV2Root.text { throw error }
+            }
+        }
+        throw GRPCStatus(
+            .unavailable,
+            "v2 authentication is enabled, and the peer port \(urls.joined(separator: ",")) has "
+                + "given no valid ticket")
     }
 
     func remove(_ id: MemberID) async throws(GRPCStatus) {
@@ -198,13 +228,10 @@ struct JoinClient: Sendable {
 }
 
 extension JoinSettings {
-    /// Returns the content of `--join-password-file`, without line breaks at its end. May block.
+    /// Returns the password in `--join-password-file`. May block.
     package func readPassword() throws(BootstrapError) -> String {
-        do throws(FileError) {
-            let content = try PosixFileSystem().contents(of: passwordFile)
-            var text = String(decoding: content, as: UTF8.self)
-            while text.last?.isNewline == true { text.removeLast() }
-            return text
+        do {
+            return try PasswordText.read(file: try PosixFileSystem().contents(of: passwordFile))
         } catch {
             throw BootstrapError("--join-password-file", cause: error, situation: .noLogin)
         }

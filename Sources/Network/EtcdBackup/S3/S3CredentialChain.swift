@@ -1,5 +1,6 @@
 //  Finds the credentials for an S3 store in the places where AWS's SDKs look for them.
 
+import CommandLineParser
 import EtcdBackupPolicy
 import EtcdConfig
 import EtcdHTTPClient
@@ -53,6 +54,13 @@ actor S3CredentialChain {
     func current() async throws(BackupError) -> S3Credentials {
         let file = settings.credentialsFile
         if file.isEmpty, let accessKey = environment["AWS_ACCESS_KEY_ID"] {
+            for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"] {
+                do {
+                    _ = try PasswordText.read(value: environment[name] ?? "")
+                } catch {
+                    throw BackupError("cannot use \(name): \(error)")
+                }
+            }
             guard
                 let credentials = S3Credentials(
                     accessKey: accessKey, secretKey: environment["AWS_SECRET_ACCESS_KEY"],
@@ -187,8 +195,12 @@ actor S3CredentialChain {
     }
 
     private static func token(in file: String) throws -> String {
-        String(decoding: try PosixFileSystem().readToEnd(file), as: UTF8.self)
-            .filter { !$0.isNewline }
+        let content = try PosixFileSystem().readToEnd(file)
+        do {
+            return try PasswordText.read(file: content)
+        } catch {
+            throw BackupError("cannot use the token in \(file): \(error)")
+        }
     }
 
     private static func fields(ofJSON text: String) -> Fields {

@@ -2,6 +2,7 @@
 
 import CommandLineParser
 import EtcdBackupPolicy
+import EtcdConfig
 import RuntimeCore
 import RuntimePosix
 
@@ -42,14 +43,14 @@ struct S3Profile {
         }
         do {
             if credentialsFile.isEmpty {
-                add(try read("AWS_CONFIG_FILE", otherwise: "config"))
-                add(try read("AWS_SHARED_CREDENTIALS_FILE", otherwise: "credentials"))
+                try add(try read("AWS_CONFIG_FILE", otherwise: "config"))
+                try add(try read("AWS_SHARED_CREDENTIALS_FILE", otherwise: "credentials"))
                 return
             }
             let content = try files.readToEnd(credentialsFile)
             for section in [name, "default"] where isEmpty {
                 name = section
-                add(content)
+                try add(content)
             }
         } catch {
             throw BackupError("cannot read the credentials for the S3 store: \(error)")
@@ -67,15 +68,24 @@ struct S3Profile {
     }
 
     /// Adds the lines `key = value` of this profile's section, and those before the first section.
-    private mutating func add(_ file: [UInt8]) {
+    private mutating func add(_ file: [UInt8]) throws(ValueError) {
+        if file.contains(0) { throw ValueError("the file is not UTF-8 text") }
         var isOwn = true
-        for line in String(decoding: file, as: UTF8.self).split(whereSeparator: \.isNewline) {
+        // A byte order mark would hide the first heading, and so select another profile's keys.
+        let text = String(decoding: file.trimmingPrefix([0xEF, 0xBB, 0xBF]), as: UTF8.self)
+        for line in text.split(whereSeparator: \.isNewline) {
             let parts = line.split(separator: "=", maxSplits: 1).map(\.trimmingBlanks)
             if let heading = parts.first, heading.hasPrefix("[") {
                 let section = heading.dropFirst().prefix { $0 != "]" }.trimmingBlanks
                 isOwn = section == name || section == "profile \(name)"
             } else if isOwn, parts.count == 2, !parts[1].isEmpty {
-                values[parts[0].lowercased()] = parts[1]
+                let key = parts[0].lowercased()
+                do {
+                    values[key] =
+                        key.hasPrefix("aws_") ? try PasswordText.read(value: parts[1]) : parts[1]
+                } catch {
+                    throw ValueError("\(key): \(error)")
+                }
             }
         }
     }

@@ -32,6 +32,14 @@ final class ChannelLogin: GRPCClientCallDelegate {
 
     var hasUser: Bool { user != nil }
 
+    /// Returns whether a call carries this token. That of a v2 user (`V2Token`) goes only to the
+    /// services that may need it, because a member of etcd may reject every call that has it.
+    static func sends(_ token: String, to method: RemoteMethod) -> Bool {
+        guard token.hasPrefix("v2-") else { return !token.isEmpty }
+        return method.service == "etcdserverpb.Auth"
+            || ["Snapshot", "MemberAdd", "MemberUpdate"].contains(method.name)
+    }
+
     /// Passes the token to `body`. Authenticates first if there is no token.
     func withToken(
         over channel: ClusterChannel, _ body: @escaping (Result<String, GRPCStatus>) -> Void

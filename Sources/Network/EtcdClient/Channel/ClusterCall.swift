@@ -115,7 +115,7 @@ package final class ClusterCall: GRPCClientCallDelegate {
     /// Sends the requests to the endpoint that the balancer has chosen.
     func begin(at endpoint: Endpoint, over connection: GRPCClientConnection) {
         var metadata = options.metadata
-        if !token.isEmpty { metadata.add(name: "token", value: token) }
+        if ChannelLogin.sends(token, to: method) { metadata.add(name: "token", value: token) }
         if channel.settings.isProbe { metadata.add(name: "x-etcd-swift-probe", value: "1") }
         // With this field a member without a leader rejects the call, which can then try another
         // endpoint. Otherwise the call would wait there until its deadline.

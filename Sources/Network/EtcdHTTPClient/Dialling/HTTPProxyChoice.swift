@@ -2,6 +2,7 @@
 
 import EtcdNet
 import FoundationEssentials
+import RuntimeCore
 
 /// Chooses a proxy by the variables HTTP_PROXY, HTTPS_PROXY and NO_PROXY, or their lower-case
 /// forms. Connections to loopback addresses never use a proxy.
@@ -80,9 +81,12 @@ package struct HTTPProxyChoice: Sendable {
 
     /// Returns the Authorization value for `user:password`, after percent-decoding it.
     package static func basic(_ user: String) -> String {
-        let plain = PercentCoding.decoded(user) ?? user
-        let whole = plain.contains(":") ? plain : plain + ":"
-        return "Basic " + Data(whole.utf8).base64EncodedString()
+        // The password may have any bytes.
+        let plain =
+            (try? PercentCoding.decode(user.utf8, plusIsSpace: false).array) ?? Array(user.utf8)
+        let colon = UInt8(ascii: ":")
+        return "Basic "
+            + Data(plain.contains(colon) ? plain : plain + [colon]).base64EncodedString()
     }
 
     /// Returns whether connections to `server` may use a proxy. They may not for unix sockets,

@@ -62,6 +62,12 @@ final class HTTPClientCall: HTTPClientExchange {
     }
 
     private func send(on connection: HTTPClientConnection) {
+        if let users = request.serverUsers, connection.channel.peerUser.map(users.contains) != true
+        {
+            connection.discard()
+            let reason = "dial \(address.description): the socket belongs to another user"
+            return finish(.failure(HTTPClientError(.connect, reason)))
+        }
         self.connection = connection
         startTimer()
         connection.onIdle = keepsConnection ? { [pool] in pool.keep($0) } : nil

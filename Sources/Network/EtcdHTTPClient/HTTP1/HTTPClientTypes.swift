@@ -17,6 +17,9 @@ package struct HTTPClientRequest: Sendable {
     package var isRepeatable: Bool?
     /// The proxy to use; `nil` for a direct connection. Unsupported for streams and uploads.
     package var proxy: HTTPClientProxy?
+    /// The IDs of the users of whom one must listen at the Unix socket `origin`; `nil` for any
+    /// server. Unsupported for streams and uploads.
+    package var serverUsers: Set<UInt32>?
 
     package init(
         method: String = "GET", origin: String, target: String, headers: HTTPHeaders = [:],

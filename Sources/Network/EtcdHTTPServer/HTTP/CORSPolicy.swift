@@ -31,6 +31,8 @@ package struct CORSPolicy: Sendable {
     /// server if there is a reverse proxy. A page of another origin cannot send the field, because
     /// its preflight request fails.
     package static let consoleField = "x-etcd-console"
+    /// The paths that a monitor may read with the header fields of a browser. They tell no secret.
+    private static let probes: [Substring] = ["/health", "/livez", "/readyz"]
     /// Domains in which an attacker on the internet cannot register a name.
     private static let privateDomains = [".localhost", ".local", ".internal", ".svc"]
 
@@ -59,12 +61,12 @@ package struct CORSPolicy: Sendable {
         ]
     }
 
-    /// Removes the header fields that identify a web page from a request that a proxy has admitted.
-    /// Otherwise the next server would check the request again, with its own list of origins and
-    /// host names instead of the proxy's.
+    /// Marks the request of a web page that a proxy has admitted. Otherwise the next server would
+    /// check the request again, with its own list of origins and host names instead of the proxy's.
     package static func markAdmitted(_ fields: inout HTTPHeaders) {
         fields.remove(name: "origin")
         fields.remove(name: "sec-fetch-site")
+        if isBrowser(fields) { fields.add(name: "Sec-Fetch-Site", value: "same-origin") }
     }
 
     // MARK: Admission
@@ -99,19 +101,25 @@ package struct CORSPolicy: Sendable {
                 && head.headers.first(name: "sec-fetch-dest") ?? "document" == "document"
             return isLink ? nil : text(Self.foreignText, head)
         }
-        guard let origin else { return nil }
+        guard let origin else {
+            // A browser sends no Origin with a read from the page's own origin.
+            let isRebound =
+                (head.method == "GET" || head.method == "HEAD") && Self.isBrowser(head.headers)
+                && mayBeRebound(head) && !Self.probes.contains(head.target.prefix { $0 != "?" })
+            return isRebound ? text(Self.reboundText, head) : nil
+        }
         guard Self.isOwn(origin, head) else {
             return text(Self.foreignText, head)
                 + ". If a reverse proxy serves the page and this API under one origin, let it pass "
                 + "the Host field unchanged; for nginx: proxy_set_header Host $http_host;"
         }
         guard !Self.isLibraryHandshake(head), mayBeRebound(head) else { return nil }
-        return text(
-            "web pages may not use this host name, which could be a DNS rebinding attack; use an "
-                + "advertised URL, an IP address or TLS, or list the name in --host-whitelist", head
-        )
+        return text(Self.reboundText, head)
     }
 
+    private static let reboundText =
+        "web pages may not use this host name, which could be a DNS rebinding attack; use an "
+        + "advertised URL, an IP address or TLS, or list the name in --host-whitelist"
     private static let foreignText = "requests of web pages from other origins are not allowed"
 
     /// Returns the error text for `problem`, with the request's Origin and Host, and with the value
@@ -167,6 +175,22 @@ package struct CORSPolicy: Sendable {
             && !head.headers.contains(name: "sec-websocket-extensions")
     }
 
+    /// Whether a request without TLS comes from a browser. A page may replace the User-Agent, but
+    /// cannot remove Accept-Language and keep-alive. Node's `fetch` sends both, too, but also
+    /// Sec-Fetch-Mode, which a page cannot add, and a browser sends only to https and localhost.
+    private static func isBrowser(_ fields: HTTPHeaders) -> Bool {
+        if fields.contains(name: "accept-language"),
+            fields.first(name: "connection")?.lowercased() == "keep-alive",
+            !fields.contains(name: "sec-fetch-mode")
+        {
+            return true
+        }
+        guard let agent = fields.first(name: "user-agent") else { return false }
+        // PowerShell and monitors begin with the same word.
+        return agent.hasPrefix("Mozilla/") && !agent.contains("PowerShell")
+            && !agent.contains("compatible;")
+    }
+
     /// Returns `origin` in lower case, without a final slash and without the default port.
     private static func normalized(_ origin: String) -> String {
         var text = origin.lowercased()
@@ -180,7 +204,8 @@ package struct CORSPolicy: Sendable {
     /// of an attacker's page resolves to this server, so the page appears to have the server's own
     /// origin. Such a request has three signs:
     /// - Its Host is a public name that this server does not know.
-    /// - Its Host has the port of the listener, unlike a request through a reverse proxy.
+    /// - Its Host has the port of the listener, or one that may be forwarded to it. Ports 80 and
+    ///   443, and pages with https, belong to a reverse proxy.
     /// - It does not use TLS, because this server has no certificate for the attacker's name.
     private func mayBeRebound(_ head: HTTPRequestHead) -> Bool {
         guard !head.connection.isTLS, !hosts.contains("*"),
@@ -189,7 +214,11 @@ package struct CORSPolicy: Sendable {
         let parts = host.split(separator: ":")
         let name = String(parts.first ?? "")
         let port = parts.count > 1 ? parts[1] : "80"
-        return head.connection.localAddress.hasSuffix(":\(port)") && name.contains(".")
+        let hasProxy =
+            port == "80" || port == "443"
+            || head.headers.first(name: "origin")?.hasPrefix("https:") == true
+        return (!hasProxy || head.connection.localAddress.hasSuffix(":\(port)"))
+            && name.contains(".")
             && !hosts.contains(name) && IPText.bytes(name) == nil
             && !Self.privateDomains.contains { name.hasSuffix($0) }
     }

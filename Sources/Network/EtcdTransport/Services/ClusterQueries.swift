@@ -153,6 +153,13 @@ package struct ClusterQueries: Sendable {
             && response?.headers.first(name: "X-Etcd-Cluster-ID") == cluster
     }
 
+    /// The path at which a peer port has a ticket for MemberAdd. etcd does not have it.
+    package static let ticketPath: String = "/members/ticket"
+
+    package func joinTicket(from url: String, timeout: TimeAmount) async -> String? {
+        await get(Self.ticketPath, at: url, timeout: timeout).map { String(buffer: $0.body) }
+    }
+
     private func get(_ target: String, at origin: String, timeout: TimeAmount) async
         -> HTTPClientResponse?
     {

@@ -113,6 +113,6 @@ final class FileChecks: Sendable {
         let certificate = path.isEmpty ? nil : (try? CertificateSummary.read(path))?.first
         let caller = CallContext(commonName: tls.clientCertAuth ? certificate?.name : nil)
         return !tls.trustedCAFile.isEmpty && certificate?.permitsClients == false
-            || config.joining.user.isEmpty && handler.access.adminPermissionError(caller) != nil
+            || config.joining.user.isEmpty && handler.access.denial(.administrator, caller) != nil
     }
 }

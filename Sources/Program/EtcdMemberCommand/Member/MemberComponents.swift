@@ -61,6 +61,7 @@ struct MemberComponents: Sendable {
     private let relay: PeerRelay
     private let services: HTTPServices
     private let routerSettings: HTTPRouter.Settings
+    private let hasRootPassword: Bool
 
     init(
         replica: Replica, transport: PeerTransport, loops: MemberLoops,
@@ -79,6 +80,7 @@ struct MemberComponents: Sendable {
         self.tls = tls
         self.audit = audit
         self.admission = admission
+        hasRootPassword = config.rootPassword != nil
         handler = RequestHandler(
             replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,
             pools: BlockingWorkPools(
@@ -156,7 +158,7 @@ struct MemberComponents: Sendable {
             metrics: MemberComponents.metricsPage(
                 replica, transport, httpMetrics, methods, backups, fileChecks,
                 handshakeCheck, audit: audit?.log, tls: tls, local: admission.local,
-                lockedOut: handler.authLog.lockedOut, config: config),
+                handler: handler, config: config),
             httpMetrics: httpMetrics, background: threads.responses,
             grpcHandler: GRPCServer(
                 table: methods, dispatchers: dispatchers,
@@ -185,7 +187,7 @@ struct MemberComponents: Sendable {
         self.services = services
         routerSettings = HTTPRouter.Settings(
             hostWhitelist: config.hostWhitelist, crossOrigins: config.cors,
-            servesV2: config.enableV2, isV2Open: config.isV2Open)
+            servesV2: config.enableV2)
         admission.localSockets.serveHealth(
             with: HTTPRouter(settings: routerSettings, surface: .metrics, services: services))
     }
@@ -200,10 +202,14 @@ struct MemberComponents: Sendable {
             services: ReplicaPeerServices(
                 handler: handler, dispatcher: procedures.dispatcher,
                 relay: relay, background: threads.reads))
+        var metrics: any HTTPHandler = HTTPRouter(
+            settings: routerSettings, surface: .metrics, services: services)
+        if hasRootPassword {
+            metrics = AuthSetupProbes(local: admission.local, store: replica.v3.auth, next: metrics)
+        }
         return MemberListeners.Handlers(
             peers: AdmissionHandler(admission, next: peers, running: (transport, handler)),
-            clients: clients,
-            metrics: HTTPRouter(settings: routerSettings, surface: .metrics, services: services),
+            clients: clients, metrics: metrics,
             dispatchers: dispatchers, budget: replica.v3.reader.budget,
             database: replica.v3.backend)
     }
@@ -212,7 +218,7 @@ struct MemberComponents: Sendable {
         _ replica: Replica, _ transport: PeerTransport, _ http: HTTPMetrics,
         _ methods: MethodRegistry, _ backups: MemberBackups?,
         _ files: FileChecks, _ handshakes: PeerHandshakeCheck, audit: AuditLog?, tls: MemberTLS,
-        local: LocalMember, lockedOut: LockedOutClients, config: ServerConfig
+        local: LocalMember, handler: RequestHandler, config: ServerConfig
     ) -> MetricsPage {
         MetricsPage([
             { text in
@@ -252,7 +258,13 @@ struct MemberComponents: Sendable {
                     transport, local: replica.members.localID, replica.members.snapshot,
                     into: &text)
             },
-            { text in lockedOut.write(into: &text) },
+            { text in
+                text.gauge(
+                    "etcd_swift_v2_keys_open",
+                    "1 if the v2 keys need no credentials, although v3 authentication is enabled.",
+                    handler.access.leavesV2KeysOpen ? 1 : 0)
+                handler.authLog.lockedOut.write(into: &text)
+            },
             { text in http.write(into: &text) },
             { text in methods.write(into: &text) },
             { text in replica.v3.reader.budget.write(into: &text) },

@@ -34,6 +34,8 @@ final class MemberService: Sendable {
 
     private let config: ServerConfig
     private let parts: MemberComponents
+    /// `nil` without a root password.
+    private let authSetup: AuthSetup?
     private let wiring: RoleWiring
     private let listeners: MemberListeners
     private let isStopRequested = Atomic(false)
@@ -46,8 +48,8 @@ final class MemberService: Sendable {
     /// Starts the replica and serves the peer port. Clients are accepted later, when the member has
     /// joined its cluster.
     init(
-        starting config: ServerConfig, systemd: ServiceManager, clock: SystemClock, log: LogSink,
-        logger: Logger
+        starting config: ServerConfig, rootPassword: String?, systemd: ServiceManager,
+        clock: SystemClock, log: LogSink, logger: Logger
     ) async throws {
         self.config = config
         self.systemd = systemd
@@ -68,6 +70,9 @@ final class MemberService: Sendable {
             preconditionFailure("no files are open")
         }
         self.parts = parts
+        authSetup = rootPassword.map {
+            AuthSetup(password: $0, parts: parts, systemd: systemd, logger: logger)
+        }
         self.listeners = listeners
         wiring = start.connect(files, parts) { event.yield($0) }
         try await start.checkCorruption(of: files, parts)
@@ -116,7 +121,9 @@ final class MemberService: Sendable {
                 while !parts.admission.local.hasFormerRole {
                     guard (try? await Task.sleep(for: .milliseconds(100))) != nil else { return }
                 }
-                if !listeners.acceptsClients { await published() }
+                if listeners.acceptsClients { continue }
+                if await authSetup?.run() == false { return }
+                await published()
             }
         }
         group.addTask { [self] in await parts.preloadDatabase() }
@@ -136,6 +143,9 @@ final class MemberService: Sendable {
         group.addTask { [self] in
             await parts.dispatchers.endStreams(
                 whileApplyHasStalled: parts.replica.status)
+        }
+        group.addTask { [self] in
+            await parts.dispatchers.endStreams(revokedIn: parts.handler.access)
         }
         group.addTask { [self] in await systemd.sendKeepAlives(while: parts.areRolesAlive) }
         group.addTask { [self] in

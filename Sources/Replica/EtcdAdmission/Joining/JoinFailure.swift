@@ -60,6 +60,7 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
 
     private static let loginErrors: [ServerError] = [
         .auth(.userEmpty), .auth(.permissionDenied), .auth(.authFailed), .auth(.invalidToken),
+        .needsV2Root,
     ]
 
     private static let quorumErrors: [ServerError] = [

@@ -308,7 +308,7 @@ package struct LeaseQuery: CoordinatedProcedure {
     private var permissionError: ServerError? {
         guard case .timeToLive(let id, let withKeys) = request, case .client(let context) = origin
         else { return nil }
-        if let rejection = handler.access.authenticationError(context) { return rejection }
-        return withKeys ? handler.access.rejection(context) { $0.readError(ofLease: id) } : nil
+        if let rejection = handler.access.denial(.user, context) { return rejection }
+        return withKeys ? handler.access.denial(.keys { $0.readError(ofLease: id) }, context) : nil
     }
 }

@@ -64,7 +64,10 @@ package final class AuthRequests: Sendable {
             request.hashedPassword = ""
             return proposeOrReply(.authUserAdd(request), context, address)
         }
-        passwords.hash(request.password, for: requester, address: address) { [self] hash in
+        // The same hash shows later that this user is the v2 administrator of its name.
+        let ofV2 = access.v2RootHash(of: Bytes(request.name)) ?? .empty
+        passwords.hash(request.password, reusing: ofV2, for: requester, address: address) {
+            [self] hash in
             var request = request
             // Without options, etcd 3.4.0 to 3.4.3 would store no password.
             request.options = UserAddOptions()
@@ -89,7 +92,7 @@ package final class AuthRequests: Sendable {
         @Sendable func change(to hash: String, _ password: String?) {
             // Check the permission here, because the apply role never sees this request.
             if !present.isEmpty, hash == PasswordHash.base64(present),
-                access.adminPermissionError(context) == nil
+                access.denial(.administrator, context) == nil
             {
                 replica.logger.info(
                     "kept an unchanged password", metadata: ["user-name": "\(request.name)"])

@@ -67,7 +67,7 @@ package final class KVRequests: Sendable {
     package func compact(
         _ request: CompactionRequest, context: CallContext, address: ReplyAddress
     ) -> Result<RequestID, ServerError> {
-        if let rejection = access.adminPermissionError(context) { return .failure(rejection) }
+        if let rejection = access.denial(.administrator, context) { return .failure(rejection) }
         return proposer.propose(.compaction(request), context, address)
     }
 
@@ -95,7 +95,7 @@ package final class KVRequests: Sendable {
     /// and otherwise applies the writes (`DisputedRule.transactionRange`).
     package func rangeRevisionError(_ request: TxnRequest, context: CallContext) -> ServerError? {
         guard TxnTraits(request).hasRangeRevision else { return nil }
-        if let rejection = access.rejection(context, { $0.rejection(of: request) }) {
+        if let rejection = access.denial(.request(.txn(request)), context) {
             return rejection
         }
         do throws(MVCCError) {
@@ -130,7 +130,7 @@ package final class KVRequests: Sendable {
     ) -> Result<RangeResponse, ServerError> {
         // Permissions may change while the read is executed.
         let authRevision = v3.auth.revision
-        if let rejection = access.rejection(context, { $0.rejection(of: request) }) {
+        if let rejection = access.denial(.range(request), context) {
             return .failure(rejection)
         }
         let start = replica.clock.monotonic()
@@ -157,7 +157,7 @@ package final class KVRequests: Sendable {
         -> Result<TxnResponse, ServerError>
     {
         let authRevision = v3.auth.revision
-        if let rejection = access.rejection(context, { $0.rejection(of: request) }) {
+        if let rejection = access.denial(.request(.txn(request)), context) {
             return .failure(rejection)
         }
         do throws(MVCCError) {

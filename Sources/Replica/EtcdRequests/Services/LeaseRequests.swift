@@ -30,7 +30,7 @@ package final class LeaseRequests: Sendable {
         _ request: LeaseGrantRequest, context: CallContext, address: ReplyAddress
     ) -> Result<RequestID, ServerError> {
         var request = request
-        if let rejection = access.authenticationError(context) { return .failure(rejection) }
+        if let rejection = access.denial(.user, context) { return .failure(rejection) }
         while request.id == 0 { request.id = Int64(proposer.makeID().rawValue & UInt64(Int64.max)) }
         guard quota.admits(cost: BackendQuota.costOfLease) else {
             return .failure(.databaseSpaceExceeded)
@@ -41,7 +41,7 @@ package final class LeaseRequests: Sendable {
     package func revoke(
         _ request: LeaseRevokeRequest, context: CallContext, address: ReplyAddress
     ) -> Result<RequestID, ServerError> {
-        if let rejection = access.authenticationError(context) { return .failure(rejection) }
+        if let rejection = access.denial(.user, context) { return .failure(rejection) }
         return proposer.propose(.leaseRevoke(request), context, address)
     }
 
@@ -76,14 +76,14 @@ package final class LeaseRequests: Sendable {
     /// permission for all keys of the lease.
     package func keepAliveError(_ id: Int64, _ context: CallContext) -> ServerError? {
         guard v3.auth.isEnabled else { return nil }
-        return access.authenticationError(context)
-            ?? access.rejection(context) { $0.writeError(toLease: id) }
+        return access.denial(.user, context)
+            ?? access.denial(.keys { $0.writeError(toLease: id) }, context)
     }
 
     /// Returns an error if the caller may not read these keys, which another member returned.
     package func readError(_ keys: [Bytes], _ context: CallContext) -> ServerError? {
         guard v3.auth.isEnabled, !keys.isEmpty else { return nil }
-        return access.rejection(context) { $0.rejection(.read, ofKeys: keys) }
+        return access.denial(.keys { $0.rejection(.read, ofKeys: keys) }, context)
     }
 
     /// Returns an error if the caller may not list the leases. That requires read permission for
@@ -91,12 +91,12 @@ package final class LeaseRequests: Sendable {
     package func listError(_ context: CallContext) -> ServerError? {
         guard v3.auth.isEnabled else { return nil }
         let leases = v3.lessor.leases()
-        return access.authenticationError(context)
-            ?? access.rejection(context) { checks in
-                for lease in leases {
-                    if let rejection = checks.readError(ofLease: lease) { return rejection }
-                }
-                return nil
+        let keys = Requirement.keys { checks in
+            for lease in leases {
+                if let rejection = checks.readError(ofLease: lease) { return rejection }
             }
+            return nil
+        }
+        return access.denial(.user, context) ?? access.denial(keys, context)
     }
 }

@@ -11,10 +11,11 @@ import Synchronization
 package final class PasswordWork: Sendable {
     private let auth: AuthStore
     private let queue: PasswordQueue
-    private let verified = VerifiedPasswords()
+    private let verified: VerifiedPasswords
 
-    init(auth: AuthStore, pool: any BackgroundPool) {
+    init(auth: AuthStore, verified: VerifiedPasswords, pool: any BackgroundPool) {
         self.auth = auth
+        self.verified = verified
         queue = PasswordQueue(on: pool, limit: Limits.passwordWorkMax)
     }
 
@@ -93,10 +94,10 @@ package final class PasswordWork: Sendable {
 
 /// The credentials of an Authenticate request in progress.
 package final class Login: Sendable {
-    let name: String
+    package let name: String
     /// The password, truncated to the bytes that bcrypt compares, so that a queued request holds
     /// little memory.
-    let password: Bytes
+    package let password: Bytes
     private let checkedRevision = Atomic<UInt64>(0)
     private let abandoned = Atomic<Bool>(false)
 

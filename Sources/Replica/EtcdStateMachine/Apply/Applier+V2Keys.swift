@@ -13,7 +13,7 @@ extension Applier {
         _ request: V2Request, at index: LogIndex, _ replies: inout ReplyBatches
     ) throws -> Outcome {
         v2State.noteBareRequest(at: index)
-        if request.method == .put, request.previousExists == nil, !comparesPrevious(request) {
+        if request.method == .put, request.previousExists == nil, !request.comparesPrevious {
             if let id = ClusterRecords.member(publishingTo: request.path) {
                 return try publish(request, of: id, at: index)
             }
@@ -110,6 +110,7 @@ extension Applier {
             result = .failure(error)
             rejection = error
         }
+        v2State.noteChange(of: request.path, at: index)
         timer?.applied(
             AppliedOperation(request.method), rejection: rejection,
             request: RequestText.applied(request))
@@ -126,10 +127,6 @@ extension Applier {
             let address = registry.take(request.id)
         else { return }
         replies.add(address, reply)
-    }
-
-    private func comparesPrevious(_ request: V2Request) -> Bool {
-        request.previousIndex > 0 || !request.previousValue.isEmpty
     }
 
     /// Executes the store operation that a request stands for (Protocol/http-v2.md 2.1).
@@ -149,7 +146,7 @@ extension Applier {
                     request.path, isDirectory: request.isDirectory, value: request.value,
                     unique: false, expiration: expiration, now: now)
             }
-            if comparesPrevious(request) {
+            if request.comparesPrevious {
                 return try store.compareAndSwap(
                     request.path, previousValue: request.previousValue,
                     previousIndex: request.previousIndex, value: request.value,
@@ -164,7 +161,7 @@ extension Applier {
                 request.path, isDirectory: request.isDirectory, value: request.value,
                 expiration: expiration, refresh: refresh, now: now)
         case .delete:
-            if comparesPrevious(request) {
+            if request.comparesPrevious {
                 return try store.compareAndDelete(
                     request.path, previousValue: request.previousValue,
                     previousIndex: request.previousIndex, now: now)

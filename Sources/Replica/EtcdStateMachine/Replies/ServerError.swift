@@ -62,6 +62,8 @@ package enum ServerError: Error, Sendable, Hashable {
     case clusterIDMismatch
     /// An error of authentication, users or roles.
     case auth(AuthError)
+    /// A v3 call would lead to the v2 keys, which v2 authentication protects.
+    case needsV2Root
     /// Any other error, with the text of its source. Clients receive it unchanged.
     case other(String)
 
@@ -136,6 +138,9 @@ package enum ServerError: Error, Sendable, Hashable {
         case .clusterIDMismatch: "etcdserver: cluster ID mismatch"
         case .other(let reason): reason
         case .auth(let error): error.text
+        case .needsV2Root:
+            "etcdserver: permission denied: this call leads to the v2 keys, so it needs "
+                + "--user root with the correct password of the v2 user root; see users.md#v2-users"
         default: preconditionFailure("an error without a text")
         }
     }

@@ -21,6 +21,10 @@ struct V2HTTPRequest: Sendable {
     /// The header of `isExact`. A member that keeps the bytes repeats it in its response.
     static let exactHeader = "X-Etcd-Swift-Exact"
 
+    /// The header of `asksForV3User`. A member responds with it if a v3 user has the name in the
+    /// path. The value then says whether v3 authentication is `enabled` or `disabled`.
+    static let v3UserHeader = "X-Etcd-Swift-V3-User"
+
     var method = "GET"
     /// The path, beginning with `/v2`, without percent-encoding.
     var path: Bytes
@@ -33,6 +37,8 @@ struct V2HTTPRequest: Sendable {
     var isOneShot = false
     /// Whether etcd-swift is asked to keep the bytes of the response that are not UTF-8.
     var isExact = false
+    /// Whether etcd-swift is asked about a v3 user with the name of the changed v2 user.
+    var asksForV3User = false
 }
 
 /// Why a request failed.
@@ -87,7 +93,7 @@ actor V2Cluster {
         let given = try await settings.endpoints()
         endpoints = given
         requirement = TLSRequirement(given: given)
-        user = settings.user()
+        user = try settings.user()
         headerTimeout = .nanoseconds(invocation.nanoseconds("timeout"))
         let timeout = TimeAmount.nanoseconds(invocation.nanoseconds("total-timeout"))
         totalTimeout = timeout
@@ -268,6 +274,7 @@ actor V2Cluster {
             headers.add(name: "Content-Type", value: "application/json")
         }
         if request.isExact { headers.add(name: V2HTTPRequest.exactHeader, value: "1") }
+        if request.asksForV3User { headers.add(name: V2HTTPRequest.v3UserHeader, value: "1") }
         if let user {
             var credentials: [UInt8] = []
             ProtobufJSON.writeBase64(Bytes("\(user.name):\(user.password)"), into: &credentials)

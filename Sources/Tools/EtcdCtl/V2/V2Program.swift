@@ -75,8 +75,9 @@ struct V2Program {
     }
 
     /// Runs one command line, and returns the exit code.
-    func run(_ words: [String]) async -> Int32 {
+    func run(_ words: [String], calledAs: String? = nil) async -> Int32 {
         var invocation = ToolInvocation(program: root.name)
+        invocation.calledAs = calledAs
         var command = root
         var path = root.name
         var words = words

@@ -6,7 +6,7 @@ import EtcdDiscovery
 import EtcdNet
 import EtcdTLS
 import EtcdToolSupport
-import Glibc
+import RuntimePosix
 
 struct V2Settings {
     private let invocation: ToolInvocation
@@ -15,15 +15,7 @@ struct V2Settings {
 
     init(_ invocation: ToolInvocation) {
         self.invocation = invocation
-        var environment: [String: String] = [:]
-        var next = environ
-        while let entry = next.pointee {
-            let text = String(cString: entry)
-            let name = text.prefix { $0 != "=" }
-            environment[String(name)] = String(text.dropFirst(name.count + 1))
-            next += 1
-        }
-        self.environment = environment
+        environment = ProcessEnvironment.variables
     }
 
     /// The value of the flag or else of its variable, such as `ETCDCTL_CA_FILE`.
@@ -48,13 +40,12 @@ struct V2Settings {
     }
 
     /// Returns the credentials, or `nil` without a user. May prompt for a password.
-    func user() -> ClientSettings.User? {
-        let given = text("username")
-        if given.isEmpty { return nil }
-        let parts = given.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-        return ClientSettings.User(
-            name: String(parts[0]),
-            password: parts.count > 1 ? String(parts[1]) : ToolInput.password("Password: "))
+    func user() throws(V2CommandError) -> ClientSettings.User? {
+        do throws(ToolError) {
+            return try ClientFlags.user(text("username"))
+        } catch {
+            throw .plain(error.message)
+        }
     }
 
     /// Returns the URLs of the endpoints in random order, which spreads the load.

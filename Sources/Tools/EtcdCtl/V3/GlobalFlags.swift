@@ -3,8 +3,8 @@
 import CommandLineParser
 import EtcdConfig
 import EtcdToolSupport
-import Glibc
 import RuntimeCore
+import RuntimePosix
 
 enum GlobalFlags {
     /// The flags that every command accepts. Help texts omit them, and `etcdctl options` lists
@@ -42,7 +42,7 @@ enum GlobalFlags {
             all.map { ClientFlags.variable($0.name) }
                 + ["ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"])
         let given = all.filter { invocation.isGiven($0.name) }.map { ClientFlags.variable($0.name) }
-        for name in variables() where name.hasPrefix("ETCDCTL_") {
+        for name in ProcessEnvironment.variables.keys.sorted() where name.hasPrefix("ETCDCTL_") {
             if given.contains(name) {
                 throw ToolError(
                     "conflicting environment variable \(name) is shadowed by corresponding "
@@ -61,16 +61,6 @@ enum GlobalFlags {
                     "\(ClientFlags.variable(flag.name))=\(invocation.shown(flag))\n")
             }
         }
-    }
-
-    private static func variables() -> [String] {
-        var found: [String] = []
-        var next = environ
-        while let entry = next.pointee {
-            found.append(String(String(cString: entry).prefix { $0 != "=" }))
-            next += 1
-        }
-        return found
     }
 
     /// Returns `--endpoints`, or those that the SRV records of `--discovery-srv` name.

@@ -2,6 +2,7 @@
 
 import CommandLineParser
 import EtcdClient
+import EtcdConfig
 import EtcdProto
 import EtcdToolSupport
 
@@ -24,24 +25,23 @@ enum UserCommands {
         body: { invocation in
             var name = try argument(
                 invocation, "user add command requires user name as its argument")
-            var password = invocation.text("new-user-password")
             let hasPassword = !invocation.isOn("no-password")
+            var given = invocation.values("new-user-password").last
             if !hasPassword {
-                password = ""
-            } else if password.isEmpty {
-                // Searches the bytes, because a colon and a combining mark would form one
-                // `Character`.
-                if let colon = name.utf8.firstIndex(of: UInt8(ascii: ":")) {
-                    password = String(decoding: name.utf8[colon...].dropFirst(), as: UTF8.self)
-                    name = String(decoding: name.utf8[..<colon], as: UTF8.self)
-                    if name.isEmpty {
-                        throw ToolError.arguments("empty user name is not allowed")
-                    }
-                } else {
-                    password = try newPassword(of: name, invocation)
+                guard given?.isEmpty != false else {
+                    throw ToolError.arguments(
+                        "--no-password and --new-user-password exclude each other")
+                }
+            } else if given == nil {
+                (name, given) = PasswordText.split(name)
+                if name.isEmpty, given != nil {
+                    throw ToolError.arguments("empty user name is not allowed")
                 }
             }
-            let context = try await CommandContext(invocation)
+            let (password, context) =
+                hasPassword
+                ? try await newPassword(of: name, given: given, invocation)
+                : ("", try await CommandContext(invocation))
             let response = try await context.call(
                 AuthUserAddRequest(
                     name: name, password: password,
@@ -56,9 +56,10 @@ enum UserCommands {
             let name = try argument(
                 invocation, "user delete command requires user name as its argument")
             let context = try await CommandContext(invocation)
-            let response = try await context.call(
-                AuthUserDeleteRequest(name: name), isTimed: false)
+            let (response, notice) = try await context.callWithNotice(
+                AuthUserDeleteRequest(name: name))
             try context.output.show(response, simple: "User \(name) deleted")
+            await Namesakes.reportV2User(name, notice, context.settings)
             return 0
         })
 
@@ -112,11 +113,18 @@ enum UserCommands {
         body: { invocation in
             let name = try argument(
                 invocation, "user passwd command requires user name as its argument")
-            let password = try newPassword(of: name, invocation)
-            let context = try await CommandContext(invocation)
-            let response = try await context.call(
-                AuthUserChangePasswordRequest(name: name, password: password), isTimed: false)
-            try context.output.show(response, simple: "Password updated")
+            let (password, context) = try await newPassword(of: name, given: nil, invocation)
+            let (response, notice) = try await context.callWithNotice(
+                AuthUserChangePasswordRequest(name: name, password: password))
+            if !notice.takesNoPassword {
+                try context.output.show(response, simple: "Password updated")
+            }
+            await Namesakes.reportV2User(name, notice, context.settings)
+            if notice.takesNoPassword {
+                throw ToolError(
+                    "the password was not set, because the user was created with --no-password; "
+                        + "delete the user, and add it again with a password")
+            }
             return 0
         })
 
@@ -162,18 +170,36 @@ enum UserCommands {
         return invocation.arguments[0]
     }
 
-    /// Prompts for a password twice, or reads it from standard input with `--interactive=false`.
+    /// Returns a new password, which is not empty, and connects to the cluster. Unless the password
+    /// is given, prompts for it twice, or reads it from standard input with `--interactive=false`.
     private static func newPassword(
-        of name: String, _ invocation: ToolInvocation
-    ) throws(ToolError) -> String {
-        guard invocation.isOn("interactive") else {
-            let line = String(decoding: ToolInput.line() ?? [], as: UTF8.self)
-            return line.split(whereSeparator: \.isWhitespace).first.map { String($0) } ?? ""
+        of name: String, given: String?, _ invocation: ToolInvocation
+    ) async throws(ToolError) -> (String, CommandContext) {
+        let prompts = given == nil && invocation.isOn("interactive")
+        let password =
+            if let given {
+                try PasswordInput.given(given)
+            } else if prompts {
+                try PasswordInput.prompt("Password of \(name): ")
+            } else {
+                try PasswordInput.line()
+            }
+        if password.isEmpty {
+            throw .arguments(
+                "empty password; give a password, or create a user without one with "
+                    + "user add --no-password")
         }
-        let password = ToolInput.password("Password of \(name): ")
-        if password.isEmpty { throw .arguments("empty password") }
-        let again = ToolInput.password("Type password of \(name) again for confirmation: ")
-        if again != password { throw .arguments("given passwords are different") }
-        return password
+        if prompts {
+            let again = try PasswordInput.prompt(
+                "Type password of \(name) again for confirmation: ")
+            // Equal strings may have different bytes, and the member compares the bytes.
+            guard again.utf8.elementsEqual(password.utf8) else {
+                throw .arguments("given passwords are different")
+            }
+        }
+        // The next line of the input may be the password of `--user`.
+        let settings = try await CommandSettings(invocation)
+        if given == nil, !prompts { try PasswordInput.requireEnd(after: password) }
+        return (password, try await CommandContext(settings))
     }
 }

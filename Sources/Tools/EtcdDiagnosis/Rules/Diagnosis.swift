@@ -18,6 +18,7 @@ enum Diagnosis {
         failingBackups, oldBackup, archiveLag, backupRecipients, backupStore, failures, descriptors,
         slowWatchers, readOnlyV2Keys, auditLog, uncompared, heldVersion, tlsFiles, repairs,
         repairLogins, joinUsers, otherLineages, olderPermissionChecks, lockedOutClients,
+        openV2Keys,
         unverifiedEntries, unexaminedMembers, unconfirmedQuorum, gaps,
     ]
 

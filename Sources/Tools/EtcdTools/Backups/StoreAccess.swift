@@ -82,6 +82,11 @@ struct StoreAccess {
         do {
             let url = try url ?? source()
             if url.hasPrefix("s3:"), let problem = local.problem { throw problem }
+            if url.hasPrefix("s3:"), let denial = local.denial {
+                ToolOutput.note(
+                    "cannot read the member's configuration, so its settings for S3 are not used",
+                    ["error": denial], level: "warn")
+            }
             let applies =
                 invocation.isGiven("config-file")
                 || bucket(url) == bucket(local.machineSettings?["backup-url"])

@@ -1,6 +1,7 @@
 //  `user`: users, their passwords and roles.
 
 import CommandLineParser
+import EtcdConfig
 import EtcdToolSupport
 import JSON
 
@@ -14,13 +15,9 @@ enum V2UserCommands {
                 use: "add <user>", short: "add a new user for the etcd cluster",
                 body: { invocation in
                     let (accounts, given) = try await open(invocation)
-                    let parts = given.split(
-                        separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-                    let name = String(parts[0])
-                    let password =
-                        parts.count > 1 ? String(parts[1]) : ToolInput.password("New password: ")
+                    let (name, password) = PasswordText.split(given)
                     _ = try await accounts.send(
-                        "PUT", "users/\(name)", body(name, password: password))
+                        "PUT", "users/\(name)", try body(name, password: password))
                     ToolOutput.write("User \(name) created\n")
                     return 0
                 }),
@@ -53,7 +50,7 @@ enum V2UserCommands {
                 use: "remove <user>", short: "remove a user for the etcd cluster",
                 body: { invocation in
                     let (accounts, name) = try await open(invocation)
-                    _ = try await accounts.send("DELETE", "users/\(name)")
+                    try await accounts.change(user: name, "DELETE")
                     ToolOutput.write("User \(name) removed\n")
                     return 0
                 }),
@@ -67,9 +64,7 @@ enum V2UserCommands {
                 use: "passwd <user>", short: "change password for a user",
                 body: { invocation in
                     let (accounts, name) = try await open(invocation)
-                    let password = ToolInput.password("New password: ")
-                    _ = try await accounts.send(
-                        "PUT", "users/\(name)", body(name, password: password))
+                    try await accounts.change(user: name, "PUT", try body(name, password: nil))
                     ToolOutput.write("Password updated\n")
                     return 0
                 }),
@@ -99,9 +94,16 @@ enum V2UserCommands {
         return (try await V2Accounts(invocation), invocation.arguments[0])
     }
 
-    private static func body(_ name: String, password: String) -> OutputText {
-        password.isEmpty
-            ? "{\"user\":\(json: name),\"roles\":null}"
-            : "{\"user\":\(json: name),\"password\":\(json: password),\"roles\":null}"
+    /// Returns the request that sets a user's password. Prompts for it unless it is given.
+    private static func body(_ name: String, password given: String?) throws(ToolError)
+        -> OutputText
+    {
+        let password =
+            if let given { try PasswordInput.given(given) } else {
+                try PasswordInput.prompt("New password: ")
+            }
+        if password.isEmpty { throw ToolError("empty password; a v2 user needs a password") }
+        if given == nil { try PasswordInput.requireEnd(after: password) }
+        return "{\"user\":\(json: name),\"password\":\(json: password),\"roles\":null}"
     }
 }

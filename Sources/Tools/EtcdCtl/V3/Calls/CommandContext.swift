@@ -64,6 +64,11 @@ struct CommandSettings: Sendable {
                 until: max(newDeadline, .now() + settings.connection.dialTimeout))
         } catch {
             client.close()
+            if error.message.hasPrefix("etcdserver: authentication failed"),
+                settings.user?.password.contains(where: \.isWhitespace) == true
+            {
+                ToolOutput.writeError(PasswordInput.blanksAdvice)
+            }
             throw ToolError(error.toolText, exitCode: ToolExit.badConnection)
         }
         return client

@@ -132,9 +132,10 @@ struct V2UndoKeys: UndoKeys {
             let start = parent.count + 1
             guard isTransfer, !wanted.isEmpty, wanted.allSatisfy({ $0.count > start }) else {
                 throw ToolError(
-                    "permission denied: the user may not read the prefix. For v2 keys, give --user "
-                        + "with the right password; the v2 API does not accept a certificate as a "
-                        + "v3 user.")
+                    "permission denied: the user may not read the prefix or key "
+                        + "\(parent.isEmpty ? "/" : parent.shellText). "
+                        + "Give --user with the right password, which is that of a v2 user if v2 "
+                        + "authentication is enabled; a certificate is not enough.")
             }
             open += Dictionary(grouping: wanted) { key in
                 key.prefix(key.array[start...].firstIndex(of: Self.slash) ?? key.count)

@@ -89,6 +89,17 @@ package struct AuthLog: Sendable {
         log(.info, "\(message)", fields, remote)
     }
 
+    /// Logs that a user was deleted or got a new password, while the other API has a user of the
+    /// same name.
+    ///
+    /// - Parameter api: the API of the user that remains, `v2` or `v3`.
+    package func namesakeRemains(_ name: String, api: String, from remote: String) {
+        let fields = ["user-name": name, "api": api]
+        log(
+            .warning, "a user of the other API has this name, and keeps its password", fields,
+            remote)
+    }
+
     private func log(
         _ level: Logger.Level, _ message: Logger.Message, _ fields: [String: String],
         _ remote: String

@@ -1,4 +1,4 @@
-//  Identifies the callers of the v3 API, and checks their permissions.
+//  Decides about access for both APIs, the console and the pages.
 
 import EtcdAuth
 import EtcdLease
@@ -7,18 +7,6 @@ import EtcdReplica
 package import EtcdStateMachine
 import Raft
 package import RuntimeCore
-
-/// The credentials of a caller.
-package struct CallContext: Sendable {
-    package var token: String?
-    /// Common name of the verified client certificate, if there is one.
-    package var commonName: String?
-
-    package init(token: String? = nil, commonName: String? = nil) {
-        self.token = token
-        self.commonName = commonName
-    }
-}
 
 /// The identity of the client that has opened a stream, kept to check its permissions again later.
 ///
@@ -38,10 +26,13 @@ package struct StreamPermit: Sendable {
 }
 
 /// Checks callers against the users and roles that this member has applied. These may lag behind
-/// the cluster, so the apply role checks every write again. Thread-safe.
+/// the cluster, so the apply role checks every v3 write again. Thread-safe.
 package final class AccessControl: Sendable {
-    private let replica: Replica
-    private let auth: AuthStore
+    let replica: Replica
+    let auth: AuthStore
+    let verifiedPasswords = VerifiedPasswords()
+    /// The key of the tickets for joining members.
+    let ticketKey = Bytes(AuthStore.makeUnknownPassword() + AuthStore.makeUnknownPassword())
     private let lessor: Lessor
 
     init(_ replica: Replica) {
@@ -77,9 +68,11 @@ package final class AccessControl: Sendable {
         if case .success(let info) = authInfo(context) { info.username } else { "" }
     }
 
-    /// Like `userName`, but returns `nil` if authentication is disabled.
+    /// Like `userName`, but returns `nil` if authentication is disabled, unless the caller has the
+    /// token of a v2 user.
     package func auditedUser(_ context: CallContext) -> String? {
-        auth.isEnabled ? userName(context) : nil
+        if auth.isEnabled { return userName(context) }
+        return v2Login(context).flatMap { denial(.database, context) == nil ? $0.name : nil }
     }
 
     /// Returns whether the caller's token is newer than this member's applied state, so that it may
@@ -94,8 +87,51 @@ package final class AccessControl: Sendable {
 
     // MARK: Permissions
 
+    /// Returns why the caller does not meet a requirement, given the users and roles that this
+    /// member has now; `nil` if it does. Every interface decides about access with this function.
+    package func denial(_ requirement: Requirement, _ context: CallContext) -> ServerError? {
+        switch requirement {
+        case .nothing: nil
+        case .user: v3Denial(context) { $0.info.username.isEmpty ? .userEmpty : nil }
+        case .administrator: v3Denial(context) { $0.auth.adminPermissionError($0.info) }
+        case .request(let kind):
+            v3Denial(context) { $0.rejection(of: kind, in: replica.configuration.serverVersion) }
+        case .range(let request): v3Denial(context) { $0.rejection(of: request) }
+        // Unlike etcd, this accepts a JWT that was issued before a change of other users or of
+        // roles, because a client that resumes its watches has no newer token.
+        case .watch(let key, let end): v3Denial(context) { readRejection($0.info, key, end) }
+        case .keys(let check): v3Denial(context, check)
+        case .database:
+            hasOnlyV2Users
+                ? v2RootDenial(context, acceptsTicket: false) : denial(.administrator, context)
+        case .peerURL:
+            hasOnlyV2Users
+                ? v2RootDenial(context, acceptsTicket: true) : denial(.administrator, context)
+        case .console: hasOnlyV2Users ? v2UserDenial(context) : denial(.user, context)
+        case .v2Status:
+            v3ProtectsV2 && v2UserDenial(context) != nil ? denial(.user, context) : nil
+        // Both APIs manage the same cluster, so `--enable-v2` does not open this.
+        case .v2Administrator:
+            hasV2Users ? v2UserDenial(context, needsRoot: true) : denial(.administrator, context)
+        case .v2Keys(let request, let key):
+            if hasV2Users {
+                v2RolesDenial(context, request, key: key)
+            } else {
+                v3ProtectsV2 ? v3Denial(context) { v2Rights($0.info).rejection(of: request) } : nil
+            }
+        case .v2Content(let event):
+            v3RolesGovernV2 ? v3Denial(context) { v2Rights($0.info).rejection(of: event) } : nil
+        }
+    }
+
+    /// Returns whether a caller meets the requirement even with wrong credentials, so that they
+    /// need not be verified.
+    package func ignoresCredentials(for requirement: Requirement) -> Bool {
+        denial(requirement, CallContext(v2: .stranger)) == nil
+    }
+
     /// Returns an error if `check` rejects the caller, or if its token is not valid.
-    func rejection(
+    private func v3Denial(
         _ context: CallContext, _ check: (PermissionChecks) -> AuthError?
     ) -> ServerError? {
         guard auth.isEnabled else { return nil }
@@ -107,38 +143,13 @@ package final class AccessControl: Sendable {
         }
     }
 
-    /// Returns the error with which the apply role would reject this request of the caller, given
-    /// the users and roles that this member has now; `nil` if it is permitted.
-    package func permissionError(of kind: InternalRaftRequest.Kind, _ context: CallContext)
-        -> ServerError?
-    {
-        rejection(context) { $0.rejection(of: kind, in: replica.configuration.serverVersion) }
+    private func v2Rights(_ caller: AuthInfo) -> V2PathRights {
+        V2PathRights(auth: auth, user: caller.withCurrentPermissions, keys: replica.v2State)
     }
 
-    /// Returns an error if authentication is enabled and the caller is not an administrator.
-    package func adminPermissionError(_ context: CallContext) -> ServerError? {
-        rejection(context) { $0.auth.adminPermissionError($0.info) }
-    }
-
-    /// Returns an error if authentication is enabled and the caller is not authenticated.
-    package func authenticationError(_ context: CallContext) -> ServerError? {
-        rejection(context) { $0.info.username.isEmpty ? .userEmpty : nil }
-    }
-
-    /// Returns an error if the caller may not watch these keys. Unlike etcd, it accepts a JWT that
-    /// was issued before a change of other users or of roles, because a client that resumes its
-    /// watches has no newer token.
-    package func watchPermissionError(_ request: WatchCreateRequest, _ context: CallContext)
-        -> ServerError?
-    {
-        rejection(context) { readRejection($0.info, request.key, request.rangeEnd) }
-    }
-
-    /// Returns an error if the caller's current permissions do not allow reading the range. The
-    /// auth revision of the caller's token is ignored.
+    /// Returns an error if the caller's current permissions do not allow reading the range.
     private func readRejection(_ caller: AuthInfo, _ key: Bytes, _ end: Bytes) -> AuthError? {
-        let user = AuthInfo(username: caller.username, revision: caller.revision == 0 ? 0 : .max)
-        return auth.rejection(user, .read, key.isEmpty ? Bytes([0]) : key, end)
+        auth.rejection(caller.withCurrentPermissions, .read, key.isEmpty ? Bytes([0]) : key, end)
     }
 
     /// Returns the first comparisons and operations of a transaction that the caller may not
@@ -159,7 +170,7 @@ package final class AccessControl: Sendable {
         reads.success.removeAll { !$0.isRange }
         reads.failure.removeAll { !$0.isRange }
         return DisputeCheck(replica.v3, sender: info).passesOldestChecks(request)
-            && permissionError(of: .txn(reads), context) == nil
+            && denial(.request(.txn(reads)), context) == nil
     }
 
     // MARK: Open streams
@@ -189,5 +200,12 @@ package final class AccessControl: Sendable {
         }
         permit.checkedRevision = revision
         return nil
+    }
+}
+
+extension AuthInfo {
+    /// The same caller, for a check that ignores the auth revision of its token.
+    fileprivate var withCurrentPermissions: AuthInfo {
+        AuthInfo(username: username, revision: revision == 0 ? 0 : .max)
     }
 }

@@ -27,6 +27,8 @@ package final class LockedOutClients: Sendable {
         var nextLog = Instant(nanoseconds: 0)
     }
 
+    /// The path at which root gets the addresses of the clients.
+    package static let path: String = "/debug/lockouts"
     private static let logMilliseconds: UInt64 = 60_000
 
     private let logger: Logger
@@ -95,7 +97,9 @@ package final class LockedOutClients: Sendable {
         }
     }
 
-    package func write(into text: inout MetricsText) {
+    /// - Parameter withClients: whether to add the address of the last client, which only root may
+    ///   see.
+    package func write(into text: inout MetricsText, withClients: Bool = false) {
         let all = records.withLock { $0 }.map {
             (labels: "method=\"\($0.method)\",reason=\"\($0.reason.rawValue)\"", record: $0)
         }
@@ -106,13 +110,16 @@ package final class LockedOutClients: Sendable {
             all.map { ($0, Double($1.count)) })
         text.family(
             "etcd_swift_locked_out_timestamp_seconds",
-            "When the last such call was rejected, with the address of its client.", type: "gauge",
+            "When the last such call was rejected.", type: "gauge",
             all.compactMap { labels, record in
                 record.last.map { host, time in
                     // The client of a Unix socket chooses its own address.
                     let client = host.prefix(64).filter { $0.isHexDigit || ".:[]".contains($0) }
                     let shown = client == host && !host.isEmpty ? client : "local"
-                    return ("\(labels),client=\"\(shown)\"", Double(time.unixMilliseconds / 1_000))
+                    return (
+                        withClients ? "\(labels),client=\"\(shown)\"" : labels,
+                        Double(time.unixMilliseconds / 1_000)
+                    )
                 }
             })
     }
