@@ -93,14 +93,16 @@ package final class ReadTransaction: Sendable {
     /// content of its free pages is undefined.
     ///
     /// Uses system calls, so that sending a large database does not fill memory.
+    /// - Parameter isFree: whether a page is free. Called only after the disk has failed to read.
     /// - Returns: the number of bytes; smaller than the buffer only at the end of the image.
-    package func readImage(at offset: Int, into buffer: UnsafeMutableRawBufferPointer)
-        throws(BoltError) -> Int
-    {
+    package func readImage(
+        at offset: Int, into buffer: UnsafeMutableRawBufferPointer,
+        isFree: (UInt64) -> Bool = { _ in false }
+    ) throws(BoltError) -> Int {
         let count = min(buffer.count, max(0, imageBytes - offset))
         guard count > 0 else { return 0 }
         let target = UnsafeMutableRawBufferPointer(rebasing: buffer[..<count])
-        try readFile(at: offset, into: target)
+        try readFile(at: offset, into: target, isFree: isFree)
         // Both meta pages describe this state, the second one with the previous transaction ID, as
         // in a copy by bbolt.
         for slot in 0..<2 where offset < (slot + 1) * meta.pageSize {
@@ -121,6 +123,30 @@ package final class ReadTransaction: Sendable {
         copy.freeListPage = Format.noFreeList
         copy.transactionID = slot == 0 ? transactionID : max(1, transactionID) - 1
         return copy.pageImage(slot: UInt64(slot))
+    }
+
+    /// Like `readFile`, but an unreadable sector in a free page is no corruption: nothing needs
+    /// that page, and the next write to it repairs the sector.
+    private func readFile(
+        at offset: Int, into buffer: UnsafeMutableRawBufferPointer, isFree: (UInt64) -> Bool
+    ) throws(BoltError) {
+        do throws(FileError) {
+            if try mapping.read(at: offset, into: buffer) == buffer.count { return }
+        } catch {
+            guard error.kind == .inputOutput else { throw .file(error) }
+        }
+        var start = 0
+        while start < buffer.count {
+            let page = (offset + start) / meta.pageSize
+            let end = min(buffer.count, (page + 1) * meta.pageSize - offset)
+            let part = UnsafeMutableRawBufferPointer(rebasing: buffer[start..<end])
+            if isFree(UInt64(page)) {
+                part.initializeMemory(as: UInt8.self, repeating: 0)
+            } else {
+                try readFile(at: offset + start, into: part)
+            }
+            start = end
+        }
     }
 
     /// Fills `buffer` from the file, or fails if the file ends before that.

@@ -10,6 +10,8 @@ package final class VerifiedImage: Sendable {
     private let state: ReadTransaction
     /// The pages in use, ascending; nil until the first read.
     private let pages = Locked<[PageReference]?>(nil)
+    /// All pages of the trees; `nil` until a read has failed.
+    private let used = Locked<(pages: PageSet, isComplete: Bool)?>(nil)
 
     package init(_ state: ReadTransaction) { self.state = state }
 
@@ -18,7 +20,7 @@ package final class VerifiedImage: Sendable {
     package func read(at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(BoltError)
         -> Int
     {
-        let count = try state.readImage(at: offset, into: buffer)
+        let count = try state.readImage(at: offset, into: buffer, isFree: isFree)
         guard state.hasChecksums else { return count }
         let all = try pagesInUse()
         func start(_ page: PageReference) -> Int { Int(page.number) * state.meta.pageSize - offset }
@@ -46,6 +48,18 @@ package final class VerifiedImage: Sendable {
         defer { buffer.deallocate() }
         for offset in stride(from: 0, to: state.imageBytes, by: Self.partBytes) {
             ProcessedBytes.add(try read(at: offset, into: buffer))
+        }
+    }
+
+    /// Returns whether no tree uses the page. The first call reads all pages that are in use.
+    private func isFree(_ page: UInt64) -> Bool {
+        used.withLock { used in
+            if used == nil {
+                var check = ConsistencyCheck(state)
+                let isComplete = check.run().isEmpty
+                used = (check.used, isComplete)
+            }
+            return used.map { $0.isComplete && !$0.pages.contains(page) } ?? false
         }
     }
 

@@ -43,6 +43,26 @@ import Testing
     }
 
     @Test(
+        "an unreadable sector fails an image only if its page is in use", arguments: [false, true])
+    func unreadableSector(hasChecksums: Bool) throws {
+        let original = try CorruptionTests.soundImage(seed: 1, hasChecksums: hasChecksums)
+        var outcomes: Set<Bool> = []
+        for page in 2..<min(60, original.count / Self.pageSize) {
+            let disk = SimulatedDisk(["/db": original])
+            let database = try Database.open(path: "/db", in: disk)
+            var check = ConsistencyCheck(database.readTransactions.pin())
+            #expect(check.run().isEmpty)
+            guard page * Self.pageSize < database.highWaterBytes else { break }
+            disk.corrupt("/db", at: page * Self.pageSize, with: nil)
+            let isUsed = check.used.contains(UInt64(page))
+            #expect(fails { try send(database) } == isUsed)
+            #expect((database.readTransactions.corruption != nil) == isUsed)
+            outcomes.insert(isUsed)
+        }
+        #expect(outcomes.count == 2)
+    }
+
+    @Test(
         "flipped bits, zeroed and misdirected sectors of an open file give no wrong data",
         arguments: [false, true])
     func randomCorruption(isFromEtcd: Bool) throws {
