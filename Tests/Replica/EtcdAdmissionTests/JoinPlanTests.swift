@@ -206,6 +206,7 @@ struct JoinPlanTests {
         let outbound = outcome(joining) { $0.hidden = [2] }
         #expect(
             outbound.hasPrefix("error: cannot connect to the peer URLs of the cluster, http://b"))
+        #expect(outbound.hasSuffix("run: etcdctl member update 2 --peer-urls=NEW_URLS"))
         let inbound = outcome(joining) { $0.blocked = [2] }
         #expect(inbound.hasPrefix("error: the peer URLs of this member cannot be reached by b (2)"))
     }

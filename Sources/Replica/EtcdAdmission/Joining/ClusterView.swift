@@ -120,10 +120,16 @@ struct ClusterView: Sendable {
         let required = running.count + 1 > (voters.count + 1) / 2 ? running : voters
         let unreachable = required.filter { survey.links[$0.id]?.outbound != true }
         if !unreachable.isEmpty {
+            // A member that has moved keeps running, because it opens connections itself.
+            let moves = unreachable.filter { member in running.contains { $0.id == member.id } }
+                .map {
+                    ". Member \($0.title) is running; if it has moved, run: etcdctl member update "
+                        + "\($0.id) --peer-urls=NEW_URLS"
+                }
             return "cannot connect to the peer URLs of the cluster, "
                 + "\(unreachable.flatMap(\.peerURLs).joined(separator: ", ")): check DNS, the "
                 + "firewall and the settings --peer-cert-file, --peer-key-file and "
-                + "--peer-trusted-ca-file"
+                + "--peer-trusted-ca-file\(moves.joined())"
         }
         let silent = required.filter { survey.links[$0.id]?.inbound != true }
         if silent.isEmpty { return nil }

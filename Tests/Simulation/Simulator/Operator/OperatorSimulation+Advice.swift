@@ -60,7 +60,8 @@ extension OperatorSimulation {
             let originals = cluster.members.filter { machine in
                 machine.isRunning || !cluster.running.contains { $0.id == machine.id }
             }
-            for moved in originals where try updateAddress(of: moved) { return }
+            let named = originals.filter { reason.contains("member update \($0.id)") }
+            for moved in named where try updateAddress(of: moved) { return }
             try restartWithAuto([member])
         case .wrongSettings where reason.contains("has another --name"):
             try restartWithAuto(cluster.members.filter { !$0.hasWAL })
