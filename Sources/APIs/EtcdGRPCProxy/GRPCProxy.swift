@@ -165,6 +165,7 @@ package final class GRPCProxy: Sendable {
 private struct AssumedMemberStatus: MemberStatusSource {
     let knowsLeader = true
     let isLearner = false
+    let isOutvoted = false
     let electionMilliseconds: UInt64 = 1_000
     let serverVersion = SemanticVersion.etcd37
 

@@ -1,6 +1,7 @@
 //  Requests from the background tasks of a member to its own replica.
 
 package import EtcdBackend
+import EtcdReplica
 package import EtcdRequests
 package import EtcdStateMachine
 package import NIOCore
@@ -15,6 +16,8 @@ package struct MemberQueries: Sendable {
         self.handler = handler
         self.loop = loop
     }
+
+    var isOutvoted: Bool { handler.status.isOutvoted }
 
     /// Waits until this member has applied all entries that were committed before the call. Returns
     /// false if that fails.

@@ -27,6 +27,9 @@ extension PeerTransport {
     package func deliverDatabase(to id: MemberID, token: String, from member: MemberQueries)
         async throws(DatabaseDelivery.Failure)
     {
+        if member.isOutvoted {
+            throw DatabaseDelivery.Failure(description: "its data differs from the majority")
+        }
         try await deliverDatabase(to: id, token: token) {
             await member.database().map { SnapshotImage(pinned: $0.pinned) }
         }

@@ -108,6 +108,14 @@ final class ProxyExchange: HTTPClientStreamDelegate {
     // MARK: The response
 
     func started(status: Int, headers: HTTPHeaders) {
+        if status >= 500, headers.contains(name: HTTPHeaders.refusedField),
+            next + 1 < endpoints.count
+        {
+            relay?.cancel()
+            proxy.director.failed(endpoints[next])
+            next += 1
+            return tryNext()
+        }
         let seconds = Double((NIODeadline.now() - startTime).nanoseconds) / 1e9
         proxy.metrics.handled(head.method, status: status, seconds: seconds)
         let headers = ProxyFields.forClient(headers, corsFields: proxy.corsFields(for: head))

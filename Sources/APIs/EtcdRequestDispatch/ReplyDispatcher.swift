@@ -22,8 +22,8 @@ package protocol ReplyReceiver: AnyObject {
 package protocol EndlessResponse: AnyObject {
     /// Ends the response because the member stops, so that the client retries with another member.
     func memberStops()
-    /// Called when the member has stalled and no longer applies entries. Ends the response if it
-    /// depends on that progress.
+    /// Called when the member has stalled and no longer applies entries, or is outvoted. Ends the
+    /// response if it depends on these entries.
     func memberStalls()
     /// Called after a change of users or roles. Ends the response if its client has lost a right.
     func usersChanged()
@@ -267,6 +267,20 @@ package final class ReplyDispatchers: Sendable {
     package func endStreams(whileApplyHasStalled status: ReplicaStatus) async {
         while (try? await Task.sleep(for: .seconds(2))) != nil {
             guard status.hasApplyStalled else { continue }
+            for dispatcher in all { dispatcher.forEachEndless { $0.memberStalls() } }
+        }
+    }
+
+    /// Ends the streams of clients when the member is outvoted; it admits no new watches then.
+    /// Checks five times a second until the task is cancelled.
+    ///
+    /// - Parameter onChange: called when that state begins or ends.
+    package func endStreams(whenOutvoted status: ReplicaStatus, onChange: () -> Void) async {
+        var isOutvoted = false
+        while (try? await Task.sleep(for: .milliseconds(200))) != nil {
+            guard exchange(&isOutvoted, with: status.isOutvoted) != isOutvoted else { continue }
+            onChange()
+            guard isOutvoted else { continue }
             for dispatcher in all { dispatcher.forEachEndless { $0.memberStalls() } }
         }
     }

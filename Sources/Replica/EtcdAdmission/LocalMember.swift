@@ -369,7 +369,7 @@ package final class LocalMember: Sendable {
             let differing = replica.status.differingMembers
             text.family(
                 "etcd_swift_hash_mismatch",
-                "1 for each member whose keys or auth revision are not those of a majority.",
+                "1 for each member whose keys, leases or users are not those of a majority.",
                 type: "gauge",
                 replica.members.list.map { member in
                     let labels = "member=\(Self.label(member.name)),member_id=\"\(member.id)\""

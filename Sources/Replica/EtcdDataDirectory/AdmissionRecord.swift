@@ -57,6 +57,8 @@ package struct AdmissionRecord: Sendable, Equatable {
     package var conflict: String?
     /// Whether a run has ended with the removal of the member, which has not served since.
     package var wasRemoved = false
+    /// Whether a majority has contradicted the member's data, and no comparison has agreed since.
+    package var isOutvoted = false
 
     package init() {}
 
@@ -199,6 +201,7 @@ extension AdmissionRecord {
         lines.add("abstains", abstention?.rawValue)
         lines.add("abstains-at", abstentionIndex?.rawValue)
         lines.add("was-removed", wasRemoved)
+        lines.add("outvoted", isOutvoted ? true : nil)
         return lines
     }
 
@@ -233,5 +236,6 @@ extension AdmissionRecord {
         abstention = Abstention(rawValue: lines["abstains"] ?? "")
         abstentionIndex = (lines["abstains-at"] as UInt64?).map { LogIndex($0) }
         wasRemoved = lines["was-removed"] ?? false
+        isOutvoted = lines["outvoted"] ?? false
     }
 }

@@ -37,8 +37,12 @@ extension Replica {
         return redacted
     }
 
-    /// The IDs of the members for which the CORRUPT alarm is active; 0 stands for all members.
-    package var backupSuspects: [UInt64] { v3.alarms.list(.corrupt).map(\.memberID) }
+    /// The IDs of the members that are outvoted, or for which the CORRUPT alarm is active; 0 stands
+    /// for all members.
+    package var backupSuspects: [UInt64] {
+        Set(v3.alarms.list(.corrupt).map(\.memberID) + status.outvotedMembers.map(\.rawValue))
+            .sorted()
+    }
 
     /// The cluster, member, applied index and revision that a backup made now would have. After a
     /// linearizable read barrier, this state includes all writes acknowledged before the barrier.

@@ -41,6 +41,8 @@ package struct ReplicaConfiguration: Sendable {
     package var isV2Open = false
     /// Whether this member refuses snapshots until its Raft log has been found to match a leader's.
     package var refusesSnapshots = false
+    /// Whether the member was outvoted when it stopped (`ReplicaStatus.isOutvoted`).
+    package var wasOutvoted = false
     /// A member with a higher value is preferred as leader.
     package var leaderPriority: Int8 = 0
     /// Whether leadership also moves in cases in which etcd would keep its leader, such as a slow
@@ -144,6 +146,7 @@ package final class Replica: Sendable {
         self.logger = logger
         ids = RequestIDs(member: localID, now: clock.now().wall)
         members = MemberDirectory(localID: localID, clusterID: clusterID, cluster: cluster)
+        if configuration.wasOutvoted { status.publish(outvoted: [localID], local: localID) }
     }
 
     /// Creates the consensus role.

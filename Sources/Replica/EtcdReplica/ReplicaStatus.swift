@@ -43,6 +43,8 @@ package final class ReplicaStatus: Sendable {
     private let lostEntriesValue = Atomic(false)
     private let recalledTermValue = Atomic<UInt64>(0)
     private let differingValue = Locked<[MemberID]>([])
+    private let outvotedValue = Locked<[MemberID]>([])
+    private let isOutvotedValue = Atomic(false)
     private let damageValue = Locked<StorageCorruption?>(nil)
     private let failureTopicValue = Locked<AdviceTopic?>(nil)
     private let healedWALValue = Locked<WALHealing.Finding?>(nil)
@@ -128,6 +130,7 @@ package final class ReplicaStatus: Sendable {
         if isStorageFull { health.insert(.full) }
         if corruption != nil { health.insert(.corrupted) }
         if abstains { health.insert(.behind) }
+        if isOutvoted { health.insert(.outvoted) }
         if isStopping { health.insert(.stopping) }
         if let lastProgressAt, now > lastProgressAt.advanced(byMilliseconds: stallMilliseconds) {
             health.insert(.stalled)
@@ -227,11 +230,23 @@ package final class ReplicaStatus: Sendable {
         set { recalledTermValue.store(newValue.rawValue, ordering: .sequentiallyConsistent) }
     }
 
-    /// The members whose keys have differed from those of the majority in the last comparison, or
-    /// all that were compared if there was no majority. `KeyComparison` sets it.
+    /// The members whose data has differed from that of the majority in the last comparison, or all
+    /// that were compared if there was no majority. `KeyComparison` sets it.
     package var differingMembers: [MemberID] {
         get { differingValue.withLock { $0 } }
         set { differingValue.withLock { $0 = newValue } }
+    }
+
+    /// The members that a majority has contradicted, and that have not agreed with one since.
+    package var outvotedMembers: [MemberID] { outvotedValue.withLock { $0 } }
+    /// Whether this member is one of them. It then serves no keys, gives up its leadership, and
+    /// gives its data to no peer and to no scheduled backup. It still votes and applies entries.
+    package var isOutvoted: Bool { isOutvotedValue.load(ordering: .sequentiallyConsistent) }
+
+    /// Sets `outvotedMembers` and `isOutvoted`. `KeyComparison` calls it.
+    package func publish(outvoted members: [MemberID], local: MemberID) {
+        outvotedValue.withLock { $0 = members }
+        isOutvotedValue.store(members.contains(local), ordering: .sequentiallyConsistent)
     }
 
     /// The corruption that this member has found in its data directory; `nil` if there is none.

@@ -71,6 +71,12 @@ package final class RequestHandler: Sendable {
 
     package func header(revision: Int64) -> ResponseHeader { replica.header(revision: revision) }
 
+    /// Why this member's keys may be wrong; `nil` if nothing suggests that.
+    package var dataFault: String? {
+        if v3.alarms.isCorrupt { return "alarm activated: CORRUPT" }
+        return status.isOutvoted ? ServerError.outvoted.text : nil
+    }
+
     /// Why this member cannot apply writes, even if the rest of its cluster can; `nil` if it can.
     package var writeFault: String? {
         let health = status.health(

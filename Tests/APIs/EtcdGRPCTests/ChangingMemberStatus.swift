@@ -10,6 +10,7 @@ final class ChangingMemberStatus: MemberStatusSource {
 
     var knowsLeader: Bool { leader.load(ordering: .sequentiallyConsistent) }
     var isLearner: Bool { false }
+    var isOutvoted: Bool { false }
     var electionMilliseconds: UInt64 { 1_000 }
     var serverVersion: SemanticVersion { .etcd37 }
     var permissionGate: PermissionGate? { nil }

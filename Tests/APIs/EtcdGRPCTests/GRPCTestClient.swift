@@ -16,6 +16,7 @@ import RuntimeCore
 struct TestMemberStatus: MemberStatusSource {
     var knowsLeader = true
     var isLearner = false
+    var isOutvoted = false
     var electionMilliseconds: UInt64 = 1_000
     var serverVersion = SemanticVersion.etcd37
 

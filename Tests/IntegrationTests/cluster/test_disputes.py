@@ -70,7 +70,13 @@ class MixedCluster:
 
     def state(self, member, with_auth=True):
         """Returns the revision, the keys and the auth revision, after all acknowledged requests."""
-        found = done(self.call(member, "root", "Range", {"key": "\0", "range_end": "\0"}))
+        everything = {"key": "\0", "range_end": "\0"}
+        found = self.call(member, "root", "Range", everything)
+        if "differs from the majority" in found.message:
+            # This request passes through the Raft log, and an outvoted member serves it.
+            done(self.call(member, "root", "UserGet", {"name": "root"}))
+            found = self.call(member, "root", "Range", {**everything, "serializable": True})
+        done(found)
         auth = with_auth and re.search(r"(?m)^etcd_debugging_auth_revision (\d+)", metrics(member))[1]
         return found.header.revision, tuple(each.SerializeToString() for each in found.kvs), auth
 

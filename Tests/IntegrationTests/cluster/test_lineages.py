@@ -201,10 +201,10 @@ def test_migration_after_a_restore_on_one_member_of_etcd(closing, start, referen
     for member in cluster.members:
         member.terminate()
         member.binary, member.flags = harness.OURS, ["--compare-interval=300ms"]
-        member.start().wait_ready()
+        wait_for_log(member.start(), "ready to serve client requests")
     text = "this member differs from the majority"
     wait_for_log(restored, text, restored.current_log().count(text) + 3)
-    assert read(restored, "key") == keys and not has_moved_files(restored)
+    assert read(restored, "key", serializable=True) == keys and not has_moved_files(restored)
 
 
 def test_restore_on_one_member(closing, backup):

@@ -471,7 +471,7 @@ def test_outvoted_member(from_etcd):
     for member in cluster.members:
         member.start()
     wait_for_log(outvoted, "this member differs from the majority", 3)
-    assert read(outvoted, "key3") == {"key3": "walue-3-"} and not has_moved_files(outvoted)
+    assert read(outvoted, "key3", serializable=True) == {"key3": "walue-3-"} and not has_moved_files(outvoted)
     told = last_entry(peer, "other members differ from the majority")
     assert told["members"] == outvoted.name
 

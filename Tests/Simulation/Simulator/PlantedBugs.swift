@@ -45,6 +45,15 @@ extension SimulatedCluster {
         return message
     }
 
+    /// Plants a bug in the hashes that a member computes for itself and for its peers.
+    func sabotage(_ reply: Reply) -> Reply {
+        guard plan.mutation == .comparesAcrossCompactions,
+            case .v3(.success(.hashKV(var hash))) = reply
+        else { return reply }
+        hash.compactRevision = -1
+        return .v3(.success(.hashKV(hash)))
+    }
+
     /// Plants bugs in the proposals that the consensus role of an etcd-swift member receives.
     func sabotage(_ inputs: inout [ConsensusInput]) {
         guard plan.mutation == .writesBareRequests || plan.mutation == .staysWritable else {

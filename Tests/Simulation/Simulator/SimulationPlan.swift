@@ -66,6 +66,8 @@ package enum Mutation: String, Sendable, CaseIterable {
     case truncatesEarly
     /// The database does not record what compactions delete from the saved index.
     case keepsRemovedRevisions
+    /// Hashes do not say which compaction they follow, so intact members seem to differ.
+    case comparesAcrossCompactions
     /// Files are corrupted, and no scrub reads them.
     case scrubsNothing
     /// The last bootstrap offer of a machine still counts when the machine does not respond.
@@ -411,6 +413,11 @@ package struct SimulationPlan: Sendable {
             kv.compacts = true
             kv.indexChangesMin = 20
             kv.indexSaveMilliseconds = 3_000
+        case .comparesAcrossCompactions?:
+            kv.compacts = true
+            hashChecks.compares = true
+            crashes = false
+            latencyMicrosecondsMax = 80_000
         case .truncatesEarly?:
             crashMode = .drop
             diskMicrosecondsMax = 80_000

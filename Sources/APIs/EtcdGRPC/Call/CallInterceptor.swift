@@ -2,6 +2,7 @@
 //  leader, and rate limits may apply. Rejected calls never reach their service.
 
 import EtcdNet
+import EtcdProto
 import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
@@ -95,6 +96,21 @@ extension IncomingCall {
         guard metadata.token?.isEmpty == false else { return AnonymousStreams.tooMany }
         // Only this error makes a client authenticate again.
         return GRPCStatus(error, of: interceptor.memberStatus.serverVersion)
+    }
+
+    /// Throws if the call needs the keys of a member that is outvoted. Serializable reads pass,
+    /// because `KVRequests` serves those of an administrator.
+    ///
+    /// - Parameter request: `nil` for a stream of requests.
+    func checkData(for request: @autoclosure () -> (any ProtobufMessage)?) throws(GRPCStatus) {
+        guard endpoint.method.servesKeys, interceptor.memberStatus.isOutvoted else { return }
+        switch request() {
+        case let range as RangeRequest where range.serializable: break
+        case let txn as TxnRequest
+        where RequestChecks.isReadOnly(txn) && RequestChecks.isSerializable(txn):
+            break
+        default: throw GRPCStatus(.outvoted)
+        }
     }
 
     /// Runs all checks before a call with these keys.

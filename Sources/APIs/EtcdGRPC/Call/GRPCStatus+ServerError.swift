@@ -49,7 +49,8 @@ extension GRPCStatus {
         case .unknownMethod, .timeoutLeaderTransfer, .notPrimaryLessor, .noSpace, .other:
             .unknown
         case .stopped, .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost,
-            .timeoutWaitingForApply, .leaderChanged, .noLeader, .unhealthyCluster, .corrupted:
+            .timeoutWaitingForApply, .leaderChanged, .noLeader, .unhealthyCluster, .corrupted,
+            .outvoted:
             .unavailable
         case .requestTooLarge, .keyNotProvided, .keyNotFound, .valueProvided, .leaseProvided,
             .tooManyOperations, .duplicateKey, .invalidSortOption, .invalidClientAPIVersion,

@@ -16,6 +16,8 @@ package import RuntimeCore
 package protocol MemberStatusSource: Sendable {
     var knowsLeader: Bool { get }
     var isLearner: Bool { get }
+    /// Whether a majority contradicts the member's data.
+    var isOutvoted: Bool { get }
     var electionMilliseconds: UInt64 { get }
     /// The release of etcd that the member emulates.
     var serverVersion: SemanticVersion { get }
@@ -26,6 +28,7 @@ package protocol MemberStatusSource: Sendable {
 extension RequestHandler: MemberStatusSource {
     package var knowsLeader: Bool { status.leader != .none }
     package var isLearner: Bool { members.isLocalLearner }
+    package var isOutvoted: Bool { status.isOutvoted }
     package var electionMilliseconds: UInt64 { settings.electionMilliseconds }
     package var serverVersion: SemanticVersion { settings.serverVersion }
     package var permissionGate: PermissionGate? {

@@ -38,6 +38,9 @@ package struct MethodDescriptor: Sendable {
     package var isForLearners = false
     /// Whether it may change data. Used by the audit log only.
     let isWrite: Bool
+    /// Whether its responses depend on the member's keys or leases. A keep-alive does not, because
+    /// the leader answers it.
+    let servesKeys: Bool
     let entry: Entry
 
     var isStreaming: Bool { kind != .unary }
@@ -51,6 +54,7 @@ package struct MethodDescriptor: Sendable {
         self.kind = kind
         self.gatewayPaths = gatewayPaths.compactMap(\.self)
         isWrite = !MethodDescriptor.reads.contains(name)
+        servesKeys = MethodDescriptor.keyServices.contains(service) && name != "LeaseKeepAlive"
         self.entry = entry
     }
 
@@ -86,6 +90,7 @@ package struct MethodDescriptor: Sendable {
             service, name, .bidirectional, gateway,
             .stream { incoming throws(GRPCStatus) in
                 try incoming.admit([])
+                try incoming.checkData(for: nil)
                 let call: ServerCall<Response> = try incoming.makeCall()
                 call.lastsUntilStop()
                 return DecodedRequestStream(
@@ -118,6 +123,7 @@ package struct MethodDescriptor: Sendable {
                 let gate = incoming.interceptor.memberStatus.permissionGate
                 let decision = gate?.decide(request, incoming.metadata.context)
                 try incoming.admit(NamedKeys.all(in: request), isPermitted: decision?.error == nil)
+                try incoming.checkData(for: request)
                 incoming.counters.messageReceived()
                 let call: ServerCall<Response> = try incoming.makeCall()
                 call.log(request)
@@ -137,6 +143,11 @@ package struct MethodDescriptor: Sendable {
 }
 
 extension MethodDescriptor {
+    private static let keyServices: Set<String> = [
+        "etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock",
+        "v3electionpb.Election",
+    ]
+
     /// The names of the methods that change nothing.
     package static let reads: Set<String> = [
         "AuthStatus", "Check", "Hash", "HashKV", "Leader", "LeaseLeases", "LeaseTimeToLive",

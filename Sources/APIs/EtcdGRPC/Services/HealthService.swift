@@ -116,11 +116,11 @@ package final class HealthService: Sendable {
         }
     }
 
-    /// Reports NOT_SERVING while the member cannot apply writes. Runs until the task is cancelled.
+    /// Reports NOT_SERVING while the member cannot apply writes, or its keys may be wrong. Runs
+    /// until the task is cancelled.
     package func followWrites(of handler: RequestHandler, logger: Logger) async {
         repeat {
-            let corruption = handler.v3.alarms.isCorrupt ? "alarm activated: CORRUPT" : nil
-            set(handler.writeFault ?? corruption, for: .writes, logger)
+            set(handler.writeFault ?? handler.dataFault, for: .writes, logger)
         } while (try? await Task.sleep(for: .milliseconds(Self.checkMilliseconds))) != nil
     }
 

@@ -125,7 +125,7 @@ struct HealthHandler: Sendable {
 
     private func fault(of check: HealthCheck, readFailure: ServerError?) -> String? {
         switch check {
-        case .dataCorruption: handler.v3.alarms.isCorrupt ? "alarm activated: CORRUPT" : nil
+        case .dataCorruption: handler.dataFault
         // Succeeds on a corrupted member, so that a supervisor does not kill it while it stops for
         // its repair.
         case .serializableRead: handler.status.corruption == nil ? localReadFault?.text : nil
@@ -143,6 +143,7 @@ struct HealthHandler: Sendable {
     /// respond. The second step is needed because reads may succeed while the apply role hangs, but
     /// watches and the expiry of leases do not. Passes `nil` to `finish` for success.
     private func passBarrier(_ exchange: Exchange, _ finish: @escaping (ServerError?) -> Void) {
+        if handler.status.isOutvoted { return finish(.outvoted) }
         awaitBarrier(exchange, handler.reads.linearizableBarrier) { failure in
             if let failure { return finish(failure) }
             self.awaitBarrier(exchange, { handler.reads.awaitApplied(0, address: $0) }, finish)

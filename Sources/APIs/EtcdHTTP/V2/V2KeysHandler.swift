@@ -3,6 +3,7 @@
 import EtcdHTTPServer
 import EtcdNet
 import EtcdProto
+import EtcdReplica
 import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
@@ -40,6 +41,10 @@ final class V2KeysHandler: Sendable {
     func serve(_ exchange: Exchange, key: Bytes, form: Bytes) {
         guard exchange.allows(V2KeysHandler.methods) else { return }
         var exchange = exchange
+        if handler.status.isOutvoted {
+            exchange.client.fields.append((HTTPHeaders.refusedField, "1"))
+            return responses.respond(exchange.client, failure: .outvoted)
+        }
         if exchange.wantsExactBytes {
             // A cache would give such a response to other clients that read the same URL.
             exchange.client.fields += [(Exchange.exactHeader, "1"), ("Cache-Control", "no-store")]

@@ -113,7 +113,7 @@ final class Balancer {
         // partitioned member. A caller with `requiresLeader` gets the member's error instead.
         if hasAlternative || call.method.needsLeader && !call.requiresLeader { return nil }
         return endpoints.first { $0.condition(at: now) == .leaderless }
-            ?? endpoints.first { $0.condition(at: now) == .learner }
+            ?? endpoints.first { $0.condition(at: now) == .refusing }
     }
 
     // MARK: Review

@@ -192,7 +192,7 @@ package final class ClusterCall: GRPCClientCallDelegate {
     private func mayRepeat(after status: GRPCStatus, mayHaveEffect: Bool) -> Bool {
         let balancer = channel.balancer
         // A member returns the next two errors before it executes a call.
-        if status.isLearnerRejection { return balancer.endpointCount > 1 }
+        if status.refusal != nil { return balancer.endpointCount > 1 }
         if status == .noLeader {
             if requiresLeader { return balancer.hasAlternative }
             if balancer.endpointCount > 1 { return true }

@@ -100,6 +100,15 @@ extension GRPCStatus {
     /// The client must authenticate again; trying another member would not help.
     package var isRevocation: Bool { self == .loginRevoked || self == .permissionRevoked }
 
-    /// Whether a learner has rejected the call. The code differs between releases.
-    var isLearnerRejection: Bool { message == "etcdserver: rpc not supported for learner" }
+    /// Why a member has refused a call that other members serve, without executing it; `nil` for
+    /// any other status. The code of a learner's refusal differs between releases.
+    var refusal: String? {
+        switch message {
+        case "etcdserver: rpc not supported for learner": "the member is a learner"
+        case "etcdserver: the data of this member differs from the majority; use another member"
+        where code == .unavailable:
+            "the data of the member differs from the majority"
+        default: nil
+        }
+    }
 }

@@ -15,7 +15,8 @@ final class Endpoint {
         case unknown
         case ready
         case leaderless
-        case learner
+        /// The member is a learner, or is outvoted.
+        case refusing
         /// There is no connection, or the member has stopped responding.
         case unreachable
     }
@@ -27,9 +28,9 @@ final class Endpoint {
     /// If a probe gets no response for this long, its connection is replaced, because TCP may take
     /// minutes to recover.
     private static let probeTimeout = TimeAmount.seconds(5)
-    /// How long a member is avoided after it has rejected a call because it is a learner. Such a
-    /// rejection is the only sign of a learner that all releases of etcd give.
-    private static let learnerInterval = TimeAmount.seconds(5)
+    /// How long a member is avoided after a `GRPCStatus.refusal`. That is the only sign of a
+    /// learner that all releases of etcd give.
+    private static let refusalInterval = TimeAmount.seconds(5)
     private static let redialPauses = TimeAmount.milliseconds(50)...TimeAmount.seconds(1)
 
     let origin: String
@@ -54,7 +55,7 @@ final class Endpoint {
     private var redialPause = Endpoint.redialPauses.lowerBound
     private var probe: (connection: GRPCClientConnection, began: NIODeadline)?
     private var lastProbe: (condition: Condition, time: NIODeadline)?
-    private var isLearnerUntil = NIODeadline.distantPast
+    private var refusal = (reason: "", until: NIODeadline.distantPast)
     private var isClosed = false
 
     init(_ origin: String, settings: GRPCClientSettings, tls: TLSContext, loop: any EventLoop) {
@@ -77,8 +78,8 @@ final class Endpoint {
         }
         guard isProbed else { return .ready }
         guard let lastProbe, now - lastProbe.time < Self.probeInterval * 2 else { return .unknown }
-        return lastProbe.condition == .ready && now < isLearnerUntil
-            ? .learner : lastProbe.condition
+        return lastProbe.condition == .ready && now < refusal.until
+            ? .refusing : lastProbe.condition
     }
 
     /// Why calls avoid this endpoint, for error messages.
@@ -86,7 +87,7 @@ final class Endpoint {
         if let dialFailure { return dialFailure.status.message + missingPortHint(for: origin) }
         switch condition(at: now) {
         case .leaderless: return "\(origin): \(GRPCStatus.noLeader.message)"
-        case .learner: return "\(origin): the member is a learner"
+        case .refusing: return "\(origin): \(refusal.reason)"
         case .unknown, .ready, .unreachable:
             return "\(origin): \(HostLookup.problem(of: origin) ?? "no response")"
                 + missingPortHint(for: origin)
@@ -119,7 +120,7 @@ final class Endpoint {
     }
 
     private func note(_ status: GRPCStatus) {
-        if status.isLearnerRejection { isLearnerUntil = .now() + Self.learnerInterval }
+        if let reason = status.refusal { refusal = (reason, .now() + Self.refusalInterval) }
         if status == .noLeader { lastProbe = (.leaderless, .now()) }
     }
 
@@ -200,7 +201,7 @@ final class Endpoint {
             for call in calls.values where call.connection === connection { call.move() }
         }
         let isLost =
-            [.unavailable, .deadlineExceeded].contains(status.code) && !status.isLearnerRejection
+            [.unavailable, .deadlineExceeded].contains(status.code) && status.refusal == nil
         lastProbe = (isLost ? .unreachable : .ready, now)
         note(status)
         loop.assumeIsolated().execute { self.onChange() }

@@ -23,6 +23,8 @@ package enum DatabaseDelivery {
 
     package struct Failure: Error, CustomStringConvertible {
         package let description: String
+
+        package init(description: String) { self.description = description }
     }
 }
 

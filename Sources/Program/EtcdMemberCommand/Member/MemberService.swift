@@ -145,6 +145,11 @@ final class MemberService: Sendable {
                 whileApplyHasStalled: parts.replica.status)
         }
         group.addTask { [self] in
+            await parts.dispatchers.endStreams(whenOutvoted: parts.replica.status) {
+                if listeners.acceptsClients { systemd.status(statusLine) }
+            }
+        }
+        group.addTask { [self] in
             await parts.dispatchers.endStreams(revokedIn: parts.handler.access)
         }
         group.addTask { [self] in await systemd.sendKeepAlives(while: parts.areRolesAlive) }
@@ -239,10 +244,17 @@ final class MemberService: Sendable {
         parts.health.announce(logger)
         listeners.logClients(logger)
         if systemd.isPresent { logger.info("notifying init daemon") }
-        systemd.ready(
-            status: "serving as \(config.name) (\(parts.replica.members.localID)) "
-                + "of \(parts.replica.members.list.count) members")
+        // An outvoted member has started, too: the cluster needs its vote.
+        systemd.ready(status: statusLine)
         if systemd.isPresent { logger.info("successfully notified init daemon") }
+    }
+
+    /// The status of a member whose client ports are open, for systemd.
+    private var statusLine: String {
+        parts.replica.status.isOutvoted
+            ? "serving no keys; see troubleshooting.md#this-member-is-outvoted"
+            : "serving as \(config.name) (\(parts.replica.members.localID)) "
+                + "of \(parts.replica.members.list.count) members"
     }
 
     /// Logs the last lines of the startup, once the member serves and the cluster has a version.

@@ -184,6 +184,9 @@ struct MemberStart: AdmissionHost {
         let v2State = member.v2State
         var configuration = ReplicaConfiguration(config, release: member.release)
         configuration.refusesSnapshots = admission.local.record.conflict != nil
+        // Without comparisons, nothing would end the refusal.
+        configuration.wasOutvoted =
+            admission.local.record.isOutvoted && config.compareMilliseconds > 0
         if config.backup?.archiveNanoseconds != nil { configuration.archive = ArchiveBuffer() }
         let files = PosixFileSystem()
         configuration.outageFile = OutageFile(path: DataDirectory(config).outages, in: files)

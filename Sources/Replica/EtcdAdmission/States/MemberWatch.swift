@@ -91,6 +91,8 @@ struct MemberWatch: AdmissionState {
             return .stop(.repaired)
         }
         followAbstention(local)
+        // After a write error, the next step tries again.
+        try? local.update { $0.isOutvoted = status.isOutvoted }
         conflictSince = status.conflictsWithLeader ? conflictSince ?? round.now : nil
         // A round may run several times, and must not read all keys each time.
         if updateOwnHash() { return .wait(milliseconds: 0, notice) }

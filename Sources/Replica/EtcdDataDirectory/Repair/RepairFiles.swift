@@ -265,6 +265,7 @@ package struct RepairFiles: Sendable {
             begin(.emptying, corruption, in: &record, at: unixSeconds)
             record.rejoin = rejoin
             record.founder = nil
+            record.isOutvoted = false
         }
         try resume()
     }
@@ -326,6 +327,7 @@ package struct RepairFiles: Sendable {
             $0.rejoin = nil
             $0.replacement = nil
             $0.wasRemoved = false
+            $0.isOutvoted = false
         }
     }
 

@@ -126,9 +126,9 @@ extension ApplyRole {
         // This member is stopping, so consensus needs no response.
         guard !hasFailed else { return }
         // While the WAL is replayed at startup, the database is ahead of the applied index. A
-        // follower must not receive such a database.
+        // follower must not receive such a database, nor one that a majority contradicts.
         if isReplayingV2Keys || appliedIndex < min(v3.appliedIndex, status.committed)
-            || !updateV2Keys()
+            || status.isOutvoted || !updateV2Keys()
         {
             return snapshotRequests.reject(peer, now: now)
         }

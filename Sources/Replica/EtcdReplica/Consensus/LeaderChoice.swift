@@ -19,10 +19,13 @@ struct LeaderChoice {
         case fullDisk = "disk is full"
         case stall = "member has stalled"
         case slowDisk = "disk is slow"
+        case outvoted = "a majority contradicts this member's data"
         case priority = "another member has a higher priority"
         case ownPriority = "this member has a higher priority"
 
-        var isFault: Bool { self == .fullDisk || self == .stall || self == .slowDisk }
+        var isFault: Bool {
+            self == .fullDisk || self == .stall || self == .slowDisk || self == .outvoted
+        }
     }
 
     typealias Transfer = (to: MemberID, reason: Reason)
@@ -198,6 +201,7 @@ struct LeaderChoice {
         if isStopping { return attempt(.stop, raft) { _ in true } }
         if isWALFull { return attempt(.fullDisk, raft) { candidates.contains($0.id) } }
         if let transfer = transferForStall(now, raft, among: candidates) { return transfer }
+        if status.isOutvoted { return transferForData(now, raft) }
         guard endsPeriod, settings.changesLeaderProactively else { return nil }
         // If the successor needs this member's vote, the vote must reach the disk in time.
         let ready = followers.count { isReady($0, raft) }
@@ -310,6 +314,8 @@ struct LeaderChoice {
         }
         return follower.candidacy.isHealthy && isReachable(follower) && !progress.isLearner
             && progress.state == .replicate && progress.match >= min(earlierCommit, raft.commit)
+            // A follower that runs etcd does not report this itself.
+            && !status.outvotedMembers.contains(follower.id)
     }
 
     /// Returns an urgent transfer to a suitable member that has not been tried yet. A transfer
@@ -358,11 +364,24 @@ struct LeaderChoice {
         let best = successor(raft) { isReady($0, raft) && $0.quicker.milliseconds >= wait }
         guard let best, now >= nextSlowAttempt else { return nil }
         disk.gaveWay(at: now)
-        // Back off, because a transfer that fails blocks writes for an election timeout.
+        delayNextAttempt(now)
+        return (best.id, .slowDisk)
+    }
+
+    private mutating func transferForData(_ now: Instant, _ raft: RaftStatus) -> Transfer? {
+        let ready = followers.filter { isReady($0, raft) }.map(\.id)
+        guard now >= nextSlowAttempt,
+            let transfer = attempt(.outvoted, raft, where: { ready.contains($0.id) })
+        else { return nil }
+        delayNextAttempt(now)
+        return transfer
+    }
+
+    /// Backs off, because a transfer that fails blocks writes for an election timeout.
+    private mutating func delayNextAttempt(_ now: Instant) {
         let stable = stableMilliseconds
         nextSlowAttempt = now.advanced(byMilliseconds: slowAttempts.wait(stable, at: now))
         slowAttempts.attempted(after: stable, at: now)
-        return (best.id, .slowDisk)
     }
 
     // MARK: priorities

@@ -41,8 +41,13 @@ struct DifferingMembers: Sendable {
     /// Another auth revision counts like other keys, because members reject writes that carry a
     /// lower one.
     var authRevision: [MemberID] = []
+    /// For users, leases and v2 keys, by their names in `HashKVResponse.parts`.
+    var parts: [String: [MemberID]] = [:]
+    /// The members that a majority has contradicted in any of these, and that have not agreed with
+    /// a majority since. The lists above also name members if there is no majority.
+    var outvoted: [MemberID] = []
 
-    var all: [MemberID] { Set(keys + authRevision).sorted() }
+    var all: [MemberID] { Set(keys + authRevision + parts.values.joined()).sorted() }
 }
 
 /// The result of a round.
@@ -58,8 +63,8 @@ struct ComparisonVerdict {
     /// The results for users, leases and v2 keys, sorted by their names in `HashKVResponse.parts`.
     let otherParts: [(name: String, result: Result)]
     let differing: DifferingMembers
-    /// Whether the compared members are a majority with the same keys, and no auth revision is
-    /// known to differ.
+    /// Whether the compared members are a majority with the same keys, and nothing else is known to
+    /// differ.
     let agreesWithMajority: Bool
     /// Whether this member's database is confirmed, if it is a copy.
     let confirmsCopy: Bool
@@ -76,36 +81,43 @@ extension ComparisonReadings {
         precondition(local.isComparable && !peers.contains { $0.id == local.id })
         let keys = compare(countsCopies: false, state(ofKeys:))
         let withCopies = compare(countsCopies: true, state(ofKeys:))
-        let auth = compare { $0.authRevision.map { .hash($0) } }
-        let differing = DifferingMembers(
+        let auth = compare(\.authRevision, after: earlier.authRevision)
+        let parts = own.parts.keys.sorted().filter { $0 != ComparisonPoint.authRevisionPart }
+            .map { name in
+                (name, compare({ $0.hash?.parts[name] }, after: earlier.parts[name] ?? []))
+            }
+        var differing = DifferingMembers(
             keys: suspects(
                 by: keys.result, earlier: earlier.keys, hasMajority: withCopies.hasMajority,
                 responding: members.filter {
                     $0.isComparable || ($0.status ?? $0.revisions) != nil
                 },
                 uncompared: members.filter { !$0.isComparable }),
-            authRevision: suspects(
-                by: auth.result, earlier: earlier.authRevision, hasMajority: auth.hasMajority,
-                responding: members.filter { $0.authRevision != nil },
-                uncompared: members.filter { $0.authRevision == nil }))
+            authRevision: auth.suspects,
+            parts: own.parts.isEmpty
+                ? earlier.parts : Dictionary(uniqueKeysWithValues: parts.map { ($0, $1.suspects) }))
+        let contradicted = keys.result.minority + auth.outvoted + parts.flatMap(\.1.outvoted)
+        let unsettled = differing.all
+        differing.outvoted = members.filter { member in
+            let agrees =
+                withCopies.hasMajority && member.isComparable && !unsettled.contains(member.id)
+            return contradicted.contains(member.id)
+                || earlier.outvoted.contains(member.id) && !agrees
+        }.map(\.id).sorted()
         let confirmsCopy =
             switch keys.result {
             case .equal: keys.hasMajority || (withCopies.hasMajority && withCopies.isUnanimous)
             case .differ(let wrong): !wrong.contains(local.id)
             case .undecided: false
             }
-        let parts = own.parts.keys.sorted().filter { $0 != ComparisonPoint.authRevisionPart }
         precondition(keys.result == .equal || !differing.keys.isEmpty, "a difference is lost")
         precondition(!confirmsCopy || withCopies.hasMajority, "a minority has confirmed a copy")
         precondition(!confirmsCopy || !differing.keys.contains(local.id), "the copy differs")
         return ComparisonVerdict(
             keys: keys.result, authRevision: auth.result,
-            otherParts: parts.map { name in
-                (name, compare { $0.hash?.parts[name].map { .hash($0) } }.result)
-            },
-            differing: differing,
+            otherParts: parts.map { ($0, $1.result) }, differing: differing,
             agreesWithMajority: keys.result == .equal && withCopies.hasMajority
-                && differing.authRevision.isEmpty,
+                && differing.authRevision.isEmpty && differing.parts.values.allSatisfy(\.isEmpty),
             confirmsCopy: confirmsCopy)
     }
 
@@ -130,9 +142,24 @@ extension ComparisonReadings {
         }
     }
 
+    /// Compares a checksum of something else than the v3 keys.
+    ///
+    /// - Parameter earlier: the suspects of the last round.
+    private func compare(_ checksum: (MemberReading) -> UInt32?, after earlier: [MemberID])
+        -> (result: ComparisonVerdict.Result, suspects: [MemberID], outvoted: [MemberID])
+    {
+        let all = compare(countsCopies: true) { checksum($0).map { .hash($0) } }
+        let originals = compare(countsCopies: false) { checksum($0).map { .hash($0) } }
+        let suspects = suspects(
+            by: all.result, earlier: earlier, hasMajority: all.hasMajority,
+            responding: members.filter { checksum($0) != nil },
+            uncompared: members.filter { checksum($0) == nil })
+        return (all.result, suspects, originals.result.minority)
+    }
+
     /// Compares the members for which `state` returns a value.
     private func compare(
-        countsCopies: Bool = true, _ state: (MemberReading) -> HashComparison<MemberID>.State?
+        countsCopies: Bool, _ state: (MemberReading) -> HashComparison<MemberID>.State?
     ) -> HashComparison<MemberID> {
         var comparison = HashComparison<MemberID>(voters: members.count { !$0.isLearner })
         for member in members {
@@ -173,4 +200,9 @@ extension ComparisonReadings {
         case .undecided: responding.map(\.id).sorted()
         }
     }
+}
+
+extension HashComparison.Result {
+    /// The members that a majority contradicts.
+    fileprivate var minority: [ID] { if case .differ(let wrong) = self { wrong } else { [] } }
 }

@@ -17,9 +17,9 @@ package import RuntimeCore
 /// reconnects, because a peer that runs etcd never begins one. And it begins one right
 /// after an entry that such a peer may have applied in another way (`DisputeReview`).
 ///
-/// A difference is only reported, in a log message and in `ReplicaStatus.differingMembers`. Nothing
+/// A difference is reported in a log message and in `ReplicaStatus.differingMembers`. A member that
+/// a majority contradicts is *outvoted*, and serves no keys (`ReplicaStatus.isOutvoted`). Nothing
 /// is repaired, because the majority may be wrong, for example when only one member was restored.
-/// Differences in users, leases and v2 keys are only logged.
 ///
 /// This type decides when a round begins, and reports its result. `ComparisonRound` asks the
 /// members, and `ComparisonReadings.verdict` draws the conclusions.
@@ -64,15 +64,18 @@ package struct KeyComparison: CoordinatedProcedure {
     private var hashMilliseconds: UInt64 = 0
     /// When a disputed entry has last begun a round.
     private var lastDisputedRound: Instant?
-    private var differing = DifferingMembers() {
-        didSet { handler.status.differingMembers = differing.all }
-    }
+    /// The revision of the last compaction when the last round began.
+    private var comparedCompaction: Int64 = 0
+    /// Until when a compaction begins no round, so that a member rests ten times as long as it reads.
+    private var restsUntil = Instant(nanoseconds: 0)
+    private var differing = DifferingMembers()
 
     package init(periodMilliseconds: UInt64, handler: RequestHandler, logger: Logger) {
         self.periodMilliseconds = periodMilliseconds
         self.handler = handler
         self.logger = logger
         disputes = DisputeReview(handler: handler, logger: logger)
+        differing.outvoted = handler.status.outvotedMembers
     }
 
     /// The longest time from startup or a received snapshot to the next round.
@@ -83,7 +86,9 @@ package struct KeyComparison: CoordinatedProcedure {
     package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Never> {
         switch (phase, event) {
         case (_, .termStarted), (_, .lateResponse): return .wait
-        case (.starting, _): return sleep(now)
+        case (.starting, _):
+            if handler.status.isOutvoted { logRefusal() }
+            return sleep(now)
         case (.sleeping, _): return beginRoundIfDue(now)
         case (.catchingUp, .reply(.barrier)):
             let point = usablePoint
@@ -107,8 +112,9 @@ package struct KeyComparison: CoordinatedProcedure {
     }
 
     private mutating func beginRoundIfDue(_ now: Instant) -> CoordinatorStep<Never> {
-        if handler.members.list.count == 1 {
-            differing = DifferingMembers()
+        // A member that replays its WAL may list only itself, but does not lead.
+        if handler.members.list.count == 1, handler.status.raftState == .leader {
+            publish(DifferingMembers())
             disputes.endRound { _ in .conclusive }
         }
         let isBegun = !hasNewDatabase && handler.v3.comparisons.latest?.index ?? 0 > comparedIndex
@@ -118,12 +124,18 @@ package struct KeyComparison: CoordinatedProcedure {
         // database for more than about a tenth of the time.
         let earliest = lastDisputedRound?.advanced(byMilliseconds: 10 * hashMilliseconds) ?? now
         let isDisputed = now >= earliest && disputes.hasNewDoubts
-        guard isBegun || now >= nextRound || hasNewDatabase || hasReturned || isDisputed,
+        // A compaction may have deleted the only revisions that differ.
+        let compaction = handler.v3.reader.compactRevision
+        let mayAgree =
+            handler.status.isOutvoted && compaction != comparedCompaction && now >= restsUntil
+        guard
+            isBegun || now >= nextRound || hasNewDatabase || hasReturned || isDisputed || mayAgree,
             handler.members.list.count > 1,
             handler.status.leader != .none, handler.status.corruption == nil
         else { return sleep(now) }
         if hasNewDatabase || isDisputed { retryMilliseconds = 0 }
         snapshots = replacements
+        comparedCompaction = compaction
         phase = .catchingUp
         wakeAt = nil
         if isDisputed {
@@ -152,6 +164,7 @@ package struct KeyComparison: CoordinatedProcedure {
         // Retries back off, because each round reads the databases of all members.
         let pause = min(periodMilliseconds, max(pauseMilliseconds, 2 * retryMilliseconds))
         retryMilliseconds = isAgreed && silent.isEmpty ? 0 : pause
+        restsUntil = now.advanced(byMilliseconds: max(pauseMilliseconds, 10 * hashMilliseconds))
         absent = (silent, now.advanced(byMilliseconds: pause))
         nextRound = now.advanced(byMilliseconds: isAgreed ? periodMilliseconds : pause)
         return sleep(now)
@@ -159,19 +172,36 @@ package struct KeyComparison: CoordinatedProcedure {
 
     private mutating func sleep(_ now: Instant) -> CoordinatorStep<Never> {
         phase = .sleeping
-        wakeAt = now.advanced(byMilliseconds: min(pauseMilliseconds, isBesideEtcd ? 1_000 : .max))
+        let pause: UInt64 = handler.status.isOutvoted ? 200 : isBesideEtcd ? 1_000 : .max
+        wakeAt = now.advanced(byMilliseconds: min(pauseMilliseconds, pause))
         return .wait
     }
 
     /// Reports the result of a round. Returns whether it needs no retry.
     private mutating func conclude(_ readings: ComparisonReadings) -> Bool {
         let verdict = readings.verdict(after: differing)
-        differing = verdict.differing
+        publish(verdict.differing)
         if verdict.confirmsCopy { handler.v3.confirmCopy() }
         log(verdict, of: readings)
         disputes.endRound { readings.evidence(for: $0, verdict.differing) }
-        return verdict.agreesWithMajority && differing.keys.isEmpty
+        return verdict.agreesWithMajority && differing.keys.isEmpty && differing.outvoted.isEmpty
             && disputes.open.allSatisfy { $0.entry.rule.subject == .other }
+    }
+
+    private mutating func publish(_ new: DifferingMembers) {
+        let status = handler.status
+        let wasOutvoted = status.isOutvoted
+        differing = new
+        status.differingMembers = Set(new.all + new.outvoted).sorted()
+        status.publish(outvoted: new.outvoted, local: handler.members.localID)
+        if status.isOutvoted, !wasOutvoted { logRefusal() }
+        if wasOutvoted, !status.isOutvoted { logger.info("serving keys again") }
+    }
+
+    private func logRefusal() {
+        logger.error(
+            "serving no keys until this member's data agrees with that of a majority",
+            metadata: ["see": "troubleshooting.md#this-member-is-outvoted"])
     }
 
     private func log(_ verdict: ComparisonVerdict, of readings: ComparisonReadings) {

@@ -130,7 +130,9 @@ package final class KVRequests: Sendable {
     ) -> Result<RangeResponse, ServerError> {
         // Permissions may change while the read is executed.
         let authRevision = v3.auth.revision
-        if let rejection = access.denial(.range(request), context) {
+        if let rejection = access.denial(.range(request), context)
+            ?? refusal(isLocal: request.serializable, context)
+        {
             return .failure(rejection)
         }
         let start = replica.clock.monotonic()
@@ -157,7 +159,9 @@ package final class KVRequests: Sendable {
         -> Result<TxnResponse, ServerError>
     {
         let authRevision = v3.auth.revision
-        if let rejection = access.denial(.request(.txn(request)), context) {
+        if let rejection = access.denial(.request(.txn(request)), context)
+            ?? refusal(isLocal: RequestChecks.isSerializable(request), context)
+        {
             return .failure(rejection)
         }
         do throws(MVCCError) {
@@ -171,5 +175,12 @@ package final class KVRequests: Sendable {
         } catch {
             return .failure(ServerError(error))
         }
+    }
+
+    /// Returns an error if this member is outvoted, unless an administrator asks for its own data,
+    /// to find out which side is right.
+    private func refusal(isLocal: @autoclosure () -> Bool, _ context: CallContext) -> ServerError? {
+        guard replica.status.isOutvoted else { return nil }
+        return isLocal() && access.denial(.administrator, context) == nil ? nil : .outvoted
     }
 }

@@ -48,6 +48,7 @@ package final class MaintenanceRequests: Sendable {
         response.raftTerm = status.term.rawValue
         response.isLearner = replica.members.isLocalLearner
         if status.leader == .none { response.errors.append(ServerError.noLeader.text) }
+        if status.isOutvoted { response.errors.append(ServerError.outvoted.text) }
         // The text form of the message. Until 3.6, it ends with a space.
         let end = settings.serverVersion < .etcd37 ? " " : ""
         for alarm in v3.alarms.list(.none) {
@@ -105,9 +106,9 @@ package final class MaintenanceRequests: Sendable {
     package func moveLeader(to target: UInt64) -> ServerError? {
         guard status.raftState == .leader else { return .notLeader }
         let target = MemberID(target)
-        guard let member = replica.members.member(target), !member.isLearner else {
-            return .badLeaderTransferee
-        }
+        guard let member = replica.members.member(target), !member.isLearner,
+            !status.outvotedMembers.contains(target)
+        else { return .badLeaderTransferee }
         proposer.transferLeadership(to: target)
         return nil
     }

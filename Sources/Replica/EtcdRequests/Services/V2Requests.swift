@@ -180,9 +180,10 @@ package final class V2Requests: Sendable {
         let voters = members.list.filter { !$0.isLearner }
         if wereWritten, voters.count > 2 || members.isLocalLearner {
             guard leads else { return }
+            let outvoted = replica.status.outvotedMembers
             let sources = voters.map(\.id).filter {
                 guard case .stored(_, let isCurrent) = peers.v2Keys(of: $0) else { return false }
-                return isCurrent && $0 != members.localID
+                return isCurrent && $0 != members.localID && !outvoted.contains($0)
             }
             if let source = sources.first(where: { peers.activeSince($0) != nil }) {
                 return proposer.transferLeadership(to: source)
@@ -219,19 +220,25 @@ package final class V2Requests: Sendable {
     }
 
     /// Returns the member with the best copy of the v2 keys, which should replace all other copies.
-    /// Returns `nil` if a member has not reported its copy, or if the best copy is on a learner.
+    /// Returns `nil` if a member has not reported its copy, or if the best copy is on a member that
+    /// may not lead: a learner, or an outvoted member.
     ///
     /// - Parameter own: the status of this member's copy.
     private func bestCopy(_ own: V2KeysStatus) -> MemberID? {
         var best = (id: members.localID, lastChange: own.lastChange, isCurrent: own.isCurrent)
-        var canLead = true
-        for member in members.list where member.id != members.localID {
+        var canLead = !replica.status.isOutvoted
+        let outvoted = replica.status.outvotedMembers
+        let others = members.list.filter { $0.id != members.localID }
+        // Of equal copies, the first one wins.
+        for member in others.filter({ !outvoted.contains($0.id) })
+            + others.filter({ outvoted.contains($0.id) })
+        {
             guard case .stored(let lastChange, let isCurrent) = peers.v2Keys(of: member.id)
             else { return nil }
             // A current copy contains everything.
             if best.isCurrent || !isCurrent && lastChange <= best.lastChange { continue }
             best = (member.id, lastChange, isCurrent)
-            canLead = !member.isLearner
+            canLead = !member.isLearner && !outvoted.contains(member.id)
         }
         return canLead ? best.id : nil
     }

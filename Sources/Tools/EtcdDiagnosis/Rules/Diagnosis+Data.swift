@@ -87,7 +87,7 @@ extension Diagnosis {
         let evidence =
             "etcd_swift_hash_mismatch is 1 for \(ids.map(measured.title).joined(separator: ", "))"
         return [
-            difference(of: hasMajority ? ids : [], "keys or auth revisions", evidence, measured)
+            difference(of: hasMajority ? ids : [], "keys, leases or users", evidence, measured)
         ]
     }
 

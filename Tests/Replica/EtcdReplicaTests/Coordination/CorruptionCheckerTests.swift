@@ -326,7 +326,7 @@ struct CorruptionCheckerTests {
         #expect(late.requested == [2, 3] && fixture.replica.status.differingMembers == [3])
     }
 
-    @Test("differences in users, leases or v2 keys are logged, and do not count as corruption")
+    @Test("differences in users, leases or v2 keys are reported, and do not count as corruption")
     func otherParts() {
         func hash(users: UInt32?) -> HashKVResponse {
             var hash = Self.hash(7, at: 1)
@@ -341,7 +341,7 @@ struct CorruptionCheckerTests {
         let other = ScriptedHashes(
             own: [hash(users: 1)], others: [2: hash(users: 2), 3: hash(users: 2)])
         #expect(
-            differing([other, other]).isEmpty && log.count(containing: "beside the v3 keys") == 2)
+            differing([other, other]) == [1] && log.count(containing: "beside the v3 keys") == 2)
     }
 
     @Test("a member reads its keys once for a comparison, and again for the next one")

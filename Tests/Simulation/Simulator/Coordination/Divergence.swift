@@ -12,12 +12,12 @@ import RuntimeCore
 
 package struct Divergence {
     package enum Check: Sendable, CaseIterable {
-        case periodic, compactions
+        case periodic, compactions, comparison
     }
 
     /// The ID of the changed member.
     package let planted: UInt64
-    /// The members that the alarms name, after several checks.
+    /// The members that the alarms name, or that are outvoted, after several checks.
     package let named: [UInt64]
 
     /// Runs three or five members without other faults. Even seeds change the leader.
@@ -31,7 +31,7 @@ package struct Divergence {
         plan.releases = ReleasePlan(kind: .undecided)
         plan.hashChecks = HashCheckPlan(
             checksPeriodically: check == .periodic, checksCompactions: check == .compactions,
-            isPlanted: true)
+            compares: check == .comparison, isPlanted: true)
         let cluster = try SimulatedCluster(plan: plan, random: random.split(), isVerbose: false)
         let address = ReplyAddress(port: SimulatedReplyPort(number: 1), token: 0)
         func wait(seconds: UInt64) throws {
@@ -57,8 +57,13 @@ package struct Divergence {
                 .get()
         }
         try wait(seconds: 5)
+        let refusing = processes.filter(\.replica.status.isOutvoted)
+        if refusing.contains(where: { $0.replica.status.raftState == .leader }) {
+            throw Violation(description: "an outvoted member leads")
+        }
         return Divergence(
             planted: victim.replica.members.localID.rawValue,
-            named: leader.replica.v3.alarms.list(.corrupt).map(\.memberID))
+            named: leader.replica.v3.alarms.list(.corrupt).map(\.memberID)
+                + refusing.map(\.replica.members.localID.rawValue))
     }
 }

@@ -11,17 +11,31 @@ package struct HashCheckPlan: Sendable {
     package var checksAtStart = false
     package var checksPeriodically = false
     package var checksCompactions = false
+    /// Whether the members that run etcd-swift compare their data (`KeyComparison`).
+    package var compares = false
     /// Whether the run changes the data of a member. Otherwise no check may report a data
     /// inconsistency.
     package var isPlanted = false
 
     static func draw(_ random: inout RandomSource) -> HashCheckPlan {
-        HashCheckPlan(
+        var plan = HashCheckPlan(
             checksAtStart: random.oneIn(3), checksPeriodically: random.oneIn(3),
             checksCompactions: random.oneIn(3))
+        plan.compares = plan.checksPeriodically || plan.checksCompactions
+        return plan
     }
 
-    var summary: String { " hashes=\(checksAtStart)/\(checksPeriodically)/\(checksCompactions)" }
+    var summary: String {
+        " hashes=\(checksAtStart)/\(checksPeriodically)/\(checksCompactions)/\(compares)"
+    }
+}
+
+extension SimulatedMember {
+    /// Whether the member runs `KeyComparison`.
+    var comparesKeys: Bool {
+        plan.corruption != nil
+            || release.program == .etcdSwift && (plan.hashChecks.compares || !plan.hasOneLineage)
+    }
 }
 
 extension SimulatedCluster {
@@ -42,7 +56,7 @@ extension SimulatedCluster {
             monitor.isEtcd = member.release.program == .etcd
             process.procedures.versionMonitor = try SimulatedDriver(monitor, on: member, in: self)
         }
-        if plan.corruption != nil || !plan.hasOneLineage && member.release.program == .etcdSwift {
+        if member.comparesKeys {
             let check = KeyComparison(
                 periodMilliseconds: plan.hasOneLineage ? period : 10_000, handler: handler,
                 logger: logger)

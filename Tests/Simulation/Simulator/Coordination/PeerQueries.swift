@@ -99,11 +99,16 @@ extension SimulatedCluster {
             let times = process.handler.leases.handOver(LeaseTimesRequest(term: term.rawValue))
             if times?.leases.isEmpty == false { occurrences[.handedOverLeases] += 1 }
             try respond(times.map { .leaseTimes($0) } ?? .failed(.other("the term has not ended")))
-        case .hash(_, let request, _):
+        case .hash(_, var request, _):
             occurrences[.peerHash] += 1
+            // etcd knows neither the entries of comparisons nor whether its database is a copy.
+            let isEtcd = member.release.program == .etcd
+            if isEtcd { request.comparison = 0 }
             let address = process.procedures.address { reply in
                 switch reply {
-                case .v3(.success(.hashKV(let hash))): try respond(.hash(hash))
+                case .v3(.success(.hashKV(var hash))):
+                    if isEtcd { hash.isOfCopy = false }
+                    try respond(.hash(hash))
                 case .v3(.failure(let error)): try respond(.failed(error))
                 default: throw Violation(description: "the reply to a hash is \(reply)")
                 }

@@ -1,5 +1,6 @@
 //  Runs the procedures that query a replica or its peers in simulated processes.
 
+import EtcdReplica
 import EtcdRequests
 import EtcdStateMachine
 import Logging
@@ -29,8 +30,8 @@ final class ProcedureHost {
         return ReplyAddress(port: port, token: tokens)
     }
 
-    func deliver(_ reply: AddressedReply) throws {
-        try waiters.removeValue(forKey: reply.token)?(reply.reply)
+    func deliver(_ reply: Reply, token: UInt64) throws {
+        try waiters.removeValue(forKey: token)?(reply)
     }
 
     private struct Handler: LogHandler {
@@ -116,13 +117,19 @@ extension SimulatedCluster {
     func dispatchProcedures(of member: SimulatedMember, _ process: SimulatedMember.Process) throws {
         let host = process.procedures
         for reply in host.port.take() {
-            schedule(in: member, at: time.now) { try host.deliver(reply) }
+            let content = sabotage(reply.reply)
+            schedule(in: member, at: time.now) { try host.deliver(content, token: reply.token) }
+        }
+        let isIntact = !plan.hashChecks.isPlanted && plan.hasOneLineage
+        if isIntact, process.replica.status.isOutvoted {
+            throw Violation(description: "m\(member.number) is intact, but serves no keys")
         }
         for (level, text) in host.lines.takeAll() {
             trace.add(time.now, member.number, text)
             if text.hasPrefix("successfully checked hash") { occurrences[.comparedCompaction] += 1 }
             if text.hasPrefix("the keys agree") { occurrences[.agreedWithMajority] += 1 }
-            if level >= .error, !plan.hashChecks.isPlanted, plan.hasOneLineage {
+            // With that planted bug, only the check above may fail the run.
+            if level >= .error, isIntact, plan.mutation != .comparesAcrossCompactions {
                 throw Violation(description: "m\(member.number) reports an error: \(text)")
             }
         }

@@ -222,7 +222,7 @@ package final class OperatorSimulation {
             return (member === leader || cluster.isConnected(member, to: leader))
                 && listed.isLearner == (member === learner) && own.status.leader == leader.id
                 && own.status.applied == known.status.committed
-                && member.start?.local.isRepairing == false
+                && member.start?.local.isRepairing == false && !own.status.isOutvoted
                 && cluster.members.count { $0.id == member.id } == 1
         }
     }

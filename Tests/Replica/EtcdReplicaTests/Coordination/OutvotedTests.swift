@@ -1,0 +1,80 @@
+//  When a comparison makes a member stop serving keys, and when it serves again.
+
+import EtcdMembership
+import EtcdProto
+import Raft
+import RuntimeCore
+import Simulator
+import TestSupport
+import Testing
+
+@testable import EtcdReplica
+@testable import EtcdRequests
+@testable import EtcdStateMachine
+
+@Suite("Outvoted members", .oneAtATime)
+struct OutvotedTests {
+    private static func hash(_ keys: UInt32, v2: UInt32 = 1, isOfCopy: Bool = false)
+        -> HashKVResponse
+    {
+        var hash = HashKVResponse()
+        hash.header = ResponseHeader(revision: 1)
+        hash.hash = keys
+        hash.compactRevision = -1
+        hash.parts["v2 keys"] = v2
+        hash.isOfCopy = isOfCopy
+        return hash
+    }
+
+    private let same = Self.hash(7)
+    private let other = Self.hash(8)
+
+    /// Runs a round on member 1 for each set of responses of its peers.
+    private func compare(_ rounds: [MemberID: HashKVResponse]..., voters: UInt64 = 3) -> ReplicaFixture
+    {
+        let fixture = ReplicaFixture(members: Member.voters(voters))
+        fixture.follow(2)
+        var check = KeyComparison(
+            periodMilliseconds: 1_000, handler: fixture.handler, logger: RecordedLog().logger)
+        _ = check.run(.wake, now: ManualClock.start.monotonic)
+        for others in rounds {
+            var round = ScriptedHashes(own: [same], others: others)
+            while round.requested.isEmpty { round.run(&check) }
+        }
+        return fixture
+    }
+
+    @Test("only a majority of original databases outvotes a member")
+    func evidence() {
+        #expect(compare([2: other, 3: other]).replica.status.isOutvoted)
+        #expect(
+            compare([2: Self.hash(7, v2: 2), 3: Self.hash(7, v2: 2)]).replica.status.isOutvoted)
+        let doubts: [[MemberID: HashKVResponse]] = [
+            [:], [2: other], [2: other, 3: Self.hash(9)],
+            [2: other, 3: Self.hash(8, isOfCopy: true)],
+            [2: Self.hash(7, v2: 2), 3: Self.hash(7, v2: 2, isOfCopy: true)],
+        ]
+        for responses in doubts {
+            #expect(compare(responses).replica.status.outvotedMembers.isEmpty)
+        }
+        #expect(!compare([2: other, 3: other], voters: 5).replica.status.isOutvoted)
+    }
+
+    @Test("a member stays outvoted until a majority agrees with it")
+    func end() {
+        let lost: [MemberID: HashKVResponse] = [2: other, 3: other]
+        for unclear in [[:], [2: other], [2: Self.hash(7, v2: 2)]] as [[MemberID: HashKVResponse]] {
+            #expect(compare(lost, unclear).replica.status.isOutvoted)
+        }
+        #expect(!compare(lost, [2: same]).replica.status.isOutvoted)
+        #expect(compare(lost, [2: same, 3: other]).replica.status.outvotedMembers == [3])
+    }
+
+    @Test("the backups of an outvoted member are suspect, also while it is down")
+    func backups() {
+        let found: [MemberID: HashKVResponse] = [2: same, 3: other]
+        #expect(compare(found, [2: same]).replica.backupSuspects == [3])
+        #expect(compare(found, [2: same, 3: same]).replica.backupSuspects.isEmpty)
+        #expect(compare([2: other]).replica.backupSuspects.isEmpty)
+    }
+}
