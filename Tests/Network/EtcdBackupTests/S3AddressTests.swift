@@ -38,6 +38,21 @@ import Testing
                 == "http://\(host)/b/k")
     }
 
+    @Test("The region of a redirection changes only Amazon's public endpoint")
+    func regions() {
+        let amazon = S3Address.amazon("s3", in: S3Address.defaultRegion)
+        for (endpoint, moved) in [
+            (amazon, "https://b.s3.eu-west-1.amazonaws.com/k"),
+            ("http://store", "http://store/b/k"),
+        ] {
+            var address = S3Address(endpoint: endpoint, bucket: "b", style: .auto)
+            for region in ["eu-west-1", "", "example.com/"] {
+                address.move(to: region)
+                #expect(url(address) == moved && address.region == "eu-west-1")
+            }
+        }
+    }
+
     @Test(
         "A server that refuses the path style changes the addressing only if the style is auto",
         arguments: S3Settings.AddressingStyle.allCases)

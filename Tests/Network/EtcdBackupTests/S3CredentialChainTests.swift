@@ -127,6 +127,46 @@ private final class RoleServers: Sendable {
         }
     }
 
+    @Test("A web identity goes to the STS that the profile names")
+    func stsOfProfile() async throws {
+        let config = try write(
+            "[default]\nservices = own\n[services own]\n"
+                + "sts =\n  endpoint_url = http://sts.invalid\n",
+            to: "config")
+        _ = try await chain([
+            "AWS_CONFIG_FILE": config, "AWS_ROLE_ARN": "r",
+            "AWS_WEB_IDENTITY_TOKEN_FILE": try write("a\n", to: "token"),
+        ]).current()
+        #expect(servers.requests.first?.hasPrefix("remote POST http://sts.invalid/ ") == true)
+    }
+
+    @Test("Random layouts of the shared files give the endpoint that they name for S3")
+    func endpointOfProfile() throws {
+        var random = RandomSource(seed: 1)
+        for _ in 0..<200 {
+            let margin = String(repeating: " ", count: .random(in: 0...2, using: &random))
+            func block(_ service: String, _ url: String) -> String {
+                let filler = ["", "# s3 =\n", "\n", "; note\n"].randomElement(using: &random) ?? ""
+                return "\(margin)\(service) =\n\(filler)\(margin)\tendpoint_url = \(url)\n"
+            }
+            let (hasOwn, hasService) = (Bool.random(using: &random), Bool.random(using: &random))
+            let profile = [
+                "\(margin)services = own\n", block("sqs", "wrong"),
+                hasOwn ? "\(margin)endpoint_url = profile\n" : "",
+            ]
+            let own = [block("sts", "wrong"), hasService ? block("s3", "service") : ""]
+            let sections = [
+                "[default]\n" + profile.shuffled(using: &random).joined(),
+                "[services  own]\n" + own.shuffled(using: &random).joined(),
+                "[services other]\n" + block("s3", "wrong"),
+            ]
+            let file = try write(sections.shuffled(using: &random).joined(), to: "config")
+            let found = try S3Profile(credentialsFile: "", ["AWS_CONFIG_FILE": file])
+            let expected: String? = hasService ? "service" : hasOwn ? "profile" : nil
+            #expect(try found.endpoint(of: "s3") == expected)
+        }
+    }
+
     @Test("Each kind of role is requested by its protocol, and only STS through a proxy")
     func protocols() async throws {
         let token = try write("a+b\n", to: "token")

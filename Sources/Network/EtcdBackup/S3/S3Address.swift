@@ -4,7 +4,8 @@ import EtcdConfig
 
 /// The address of a bucket: `https://BUCKET.HOST/` in the virtual-hosted style, and
 /// `https://HOST/BUCKET/` in the path style.
-struct S3Address: Sendable {
+struct S3Address: Sendable, Equatable {
+    static let defaultRegion = "us-east-1"
     /// The services that want the virtual-hosted style: Amazon S3, Alibaba OSS and Tencent COS. The
     /// prefix tells them from servers of customers in the same domain, such as load balancers.
     private static let virtualHosts: [(prefix: String, domain: String)] = [
@@ -17,13 +18,19 @@ struct S3Address: Sendable {
         "InvalidPathAccess",
     ]
 
-    private let endpoint: String
+    /// The region with which requests are signed.
+    private(set) var region: String
+    private var endpoint: String
     private let bucket: String
     private var style: S3Settings.AddressingStyle
 
     /// With the style `auto`, unknown endpoints get the path style, as in boto3 and minio-go,
     /// because it needs no wildcard in DNS or in the certificate.
-    init(endpoint: String, bucket: String, style: S3Settings.AddressingStyle) {
+    init(
+        endpoint: String, bucket: String, style: S3Settings.AddressingStyle,
+        region: String = defaultRegion
+    ) {
+        self.region = region
         self.endpoint = endpoint.hasSuffix("/") ? String(endpoint.dropLast()) : endpoint
         self.bucket = bucket
         let host = Self.host(of: endpoint)
@@ -47,6 +54,17 @@ struct S3Address: Sendable {
     /// Changes the style `auto` to the virtual-hosted one if the store's error code asks for that.
     mutating func adapt(toErrorCode code: String) {
         if style == .auto, Self.refusals.contains(code) { style = .virtual }
+    }
+
+    /// Changes to the region that the store has named for the bucket. Only Amazon's public endpoint
+    /// changes with it, so that no response can send the backups to another host.
+    mutating func move(to region: String) {
+        let isName = region.utf8.allSatisfy("abcdefghijklmnopqrstuvwxyz0123456789-".utf8.contains)
+        guard isName, !region.isEmpty else { return }
+        if endpoint == Self.amazon("s3", in: self.region) {
+            endpoint = Self.amazon("s3", in: region)
+        }
+        self.region = region
     }
 
     /// Returns the URL of a service of AWS, such as `s3` or `sts`.

@@ -22,11 +22,16 @@ final class S3Bucket: BackupStore {
     /// The time for a request to a service for credentials.
     private static let credentialsSeconds: Int64 = 10
     private static let attemptsMax = 4
+    /// The error codes that are retried although their status is 400 or 409.
+    private static let transientCodes: Set = [
+        "RequestTimeout", "RequestTimeoutException", "PriorRequestNotComplete", "BadDigest",
+        "IncompleteBody", "OperationAborted", "SlowDown", "Throttling", "ThrottlingException",
+        "RequestLimitExceeded",
+    ]
 
     let url: String
     /// The prefix of all object names. It is empty or ends with a slash.
     private let prefix: String
-    private let region: String
     private let address: Locked<S3Address>
     private let credentials: S3CredentialChain
     private let exchange: Exchange
@@ -38,26 +43,35 @@ final class S3Bucket: BackupStore {
     ) throws(BackupError) {
         func given(_ setting: String) -> String? { setting.isEmpty ? nil : setting }
         let environment = environment.filter { !$0.value.isEmpty }
-        let profile = try? S3Profile(credentialsFile: settings.credentialsFile, environment)
+        let endpoint =
+            given(settings.endpoint) ?? environment["AWS_ENDPOINT_URL_S3"]
+            ?? environment["AWS_ENDPOINT_URL"]
+        var profile: S3Profile?
+        do {
+            profile = try S3Profile(credentialsFile: settings.credentialsFile, environment)
+        } catch {
+            // The shared files may name another store than Amazon's. The file of the settings is
+            // read again for each request, which fails until then.
+            if endpoint == nil, settings.credentialsFile.isEmpty { throw error }
+        }
         let url = "\(BackupLocation.bucket(bucket, prefix: prefix))"
         let region =
             given(settings.region) ?? environment["AWS_REGION"]
-            ?? environment["AWS_DEFAULT_REGION"] ?? profile?["region"] ?? "us-east-1"
-        let endpoint =
-            given(settings.endpoint) ?? environment["AWS_ENDPOINT_URL_S3"]
-            ?? environment["AWS_ENDPOINT_URL"] ?? profile?["endpoint_url"]
-            ?? S3Address.amazon("s3", in: region)
+            ?? environment["AWS_DEFAULT_REGION"] ?? profile?["region"] ?? S3Address.defaultRegion
+        let origin: String
         do {
-            try S3Settings.rejectKeys(in: endpoint)
+            origin =
+                try endpoint ?? profile?.endpoint(of: "s3") ?? S3Address.amazon("s3", in: region)
+            try S3Settings.rejectKeys(in: origin)
             exchange = try Self.sender(environment)
         } catch {
             throw BackupError(url, error)
         }
         self.url = url
         self.prefix = prefix.isEmpty ? "" : "\(prefix)/"
-        self.region = region
         self.limits = limits
-        address = Locked(S3Address(endpoint: endpoint, bucket: bucket, style: settings.style))
+        address = Locked(
+            S3Address(endpoint: origin, bucket: bucket, style: settings.style, region: region))
         credentials = S3CredentialChain(
             settings, environment: environment, region: region, clock: SystemClock(),
             send: { [exchange] in try await exchange($0, $1, Self.credentialsSeconds) })
@@ -107,14 +121,18 @@ final class S3Bucket: BackupStore {
                 else { throw BackupError("\(url): unexpected list of files") }
                 let file = StoredFile(name: folder(of: prefix) + name, size: size)
                 if let before, file.name >= before { return files }
-                files.append(file)
+                // Stores that page by marker ignore `start-after`, and some repeat the marker.
+                if file.name > after ?? "", file.name != files.last?.name { files.append(file) }
             }
             guard text.xmlElement("IsTruncated") == "true" else { return files }
             // A page may be empty, for example if it covers only delete markers.
-            query["continuation-token"] = text.xmlElement("NextContinuationToken")
-            if query["continuation-token"] == nil, let last = files.last {
-                query["start-after"] = self.prefix + last.name
-            }
+            let token = text.xmlElement("NextContinuationToken") ?? ""
+            query["continuation-token"] = token.isEmpty ? nil : token
+            guard token.isEmpty else { continue }
+            // Stores such as Ceph before 2019 know only the first version of this request.
+            let passed = [files.last?.name, after].compactMap { $0.map { self.prefix + $0 } }
+            query["marker"] = (passed + [text.xmlElement("NextMarker") ?? ""]).max()
+            query["start-after"] = query["marker"]
         }
         throw BackupError("\(url): the store does not continue the list of files")
     }
@@ -193,15 +211,18 @@ final class S3Bucket: BackupStore {
     // MARK: Requests
 
     /// Signs and sends a request, whose path is relative to the bucket. Retries with growing pauses
-    /// after network errors, server errors, status 429 and expired credentials.
+    /// after network errors, server errors, timeouts, throttling and expired credentials. Follows
+    /// the bucket to its region, as AWS's SDKs do.
     @discardableResult
     private func send(_ request: S3Request, stallSeconds: [Int64]? = nil) async throws(BackupError)
         -> HTTPClientResponse
     {
         var timeouts = stallSeconds ?? limits.stallSeconds
         var attempt = 1
+        var redirections = 0
         while true {
-            let signed = httpRequest(request, try await credentials.current())
+            let used = address.withLock { $0 }
+            let signed = httpRequest(request, to: used, try await credentials.current())
             let failure: BackupError
             var isFinal = false
             do {
@@ -211,18 +232,28 @@ final class S3Bucket: BackupStore {
                     request.method == "POST" && String(buffer: response.body).contains("<Error>")
                 if response.status < 300, !isLate { return response }
                 let code = String(buffer: response.body).xmlElement("Code") ?? ""
-                address.withLock { $0.adapt(toErrorCode: code) }
-                if address.withLock({ $0.origin }) != signed.origin { continue }
+                let next = address.withLock { address in
+                    address.adapt(toErrorCode: code)
+                    if let region = response.bucketRegion { address.move(to: region) }
+                    return address
+                }
+                // The style and the region may each change once.
+                if next != used, redirections < 2 {
+                    redirections += 1
+                    continue
+                }
                 // Amazon has no quotas; MinIO and Ceph report them in these ways.
                 let isFull = response.status == 507 || code.hasSuffix("QuotaExceeded")
                 failure = BackupError(
-                    "\(url): \(request.method) \(request.path): \(response.errorText)",
+                    "\(url): \(request.method) \(request.path): \(response.errorText)"
+                        + response.bucketLocation,
                     kind: isFull ? .full : response.status == 416 ? .corrupted : .other)
                 if code == "ExpiredToken" {
                     await credentials.discard()
                 } else {
-                    isFinal =
-                        isFull || (300..<500).contains(response.status) && response.status != 429
+                    let isTransient =
+                        [408, 429].contains(response.status) || Self.transientCodes.contains(code)
+                    isFinal = isFull || (300..<500).contains(response.status) && !isTransient
                 }
             } catch let error as HTTPClientError where error.kind == .timeout {
                 failure = BackupError(
@@ -240,16 +271,15 @@ final class S3Bucket: BackupStore {
     }
 
     private func httpRequest(
-        _ request: S3Request, _ credentials: S3Credentials
+        _ request: S3Request, to address: S3Address, _ credentials: S3Credentials
     ) -> HTTPClientRequest {
-        let address = address.withLock { $0 }
         var request = request
         request.path = address.path(of: request.path)
         // A bucket with Object Lock requires a checksum. This is the one that all stores know.
         if request.method == "PUT" { request.headers["Content-MD5"] = request.bodyMD5 }
         let host = String(address.origin.split(separator: "/").last ?? "")
         let signature = request.signature(
-            credentials, region: region, host: host, at: SystemClock().now().wall)
+            credentials, region: address.region, host: host, at: SystemClock().now().wall)
         let headers = request.headers.merging(signature) { $1 }
         return HTTPClientRequest(
             method: request.method, origin: address.origin, target: request.target,
@@ -263,6 +293,20 @@ extension HTTPClientResponse {
     var errorText: String {
         (["status \(status)"] + ["Code", "Message"].compactMap(String(buffer: body).xmlElement))
             .joined(separator: ": ")
+    }
+
+    /// The region that a redirection or the rejection of a signature names for the bucket.
+    fileprivate var bucketRegion: String? {
+        guard (300...400).contains(status) else { return nil }
+        return headers.first(name: "x-amz-bucket-region")
+            ?? String(buffer: body).xmlElement("Region")
+    }
+
+    /// What the response says about the location of the bucket, as the end of an error.
+    fileprivate var bucketLocation: String {
+        let region = bucketRegion.map { "; the bucket is in the region \($0)" }
+        let endpoint = String(buffer: body).xmlElement("Endpoint").map { "; its endpoint is \($0)" }
+        return (region ?? "") + (endpoint ?? "")
     }
 }
 

@@ -113,9 +113,9 @@ actor S3CredentialChain {
 
     private func fetchRole(_ profile: S3Profile) async throws -> Fields {
         if let file = profile["web_identity_token_file"] {
-            return try await assumeRole(profile["role_arn"], tokenFile: file)
+            return try await assumeRole(profile["role_arn"], tokenFile: file, profile)
         } else if let file = environment["AWS_WEB_IDENTITY_TOKEN_FILE"] {
-            return try await assumeRole(environment["AWS_ROLE_ARN"], tokenFile: file)
+            return try await assumeRole(environment["AWS_ROLE_ARN"], tokenFile: file, profile)
         } else if let path = environment["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"] {
             return try await askContainerAgent(at: "http://169.254.170.2\(path)")
         } else if let url = environment["AWS_CONTAINER_CREDENTIALS_FULL_URI"] {
@@ -129,12 +129,14 @@ actor S3CredentialChain {
     }
 
     /// Exchanges a web identity token, such as that of a Kubernetes service account, at STS.
-    private func assumeRole(_ role: String?, tokenFile: String) async throws -> Fields {
+    private func assumeRole(_ role: String?, tokenFile: String, _ profile: S3Profile) async throws
+        -> Fields
+    {
         guard let role else { throw BackupError("a web identity needs AWS_ROLE_ARN or role_arn") }
         var request = Self.request(
             "POST",
-            environment["AWS_ENDPOINT_URL_STS"] ?? environment["AWS_ENDPOINT_URL"]
-                ?? S3Address.amazon("sts", in: region),
+            try environment["AWS_ENDPOINT_URL_STS"] ?? environment["AWS_ENDPOINT_URL"]
+                ?? profile.endpoint(of: "sts") ?? S3Address.amazon("sts", in: region),
             ["Content-Type": "application/x-www-form-urlencoded"])
         request.isRepeatable = true
         request.body.writeString(

@@ -25,7 +25,10 @@ struct S3Credentials: Sendable, Hashable {
 struct S3Profile {
     /// The value of `AWS_PROFILE`, or `default`.
     private(set) var name: String
+    /// A key that is indented below a line such as `s3 =` has the form `s3.endpoint_url`.
     private var values: [String: String] = [:]
+    /// The sections `[services NAME]` by their names, with keys as in `values`.
+    private var services: [String: [String: String]] = [:]
 
     /// Reads the profile from both files, or from `credentialsFile` alone unless that is empty. If
     /// `credentialsFile` lacks the profile of `AWS_PROFILE`, its default profile is used.
@@ -61,25 +64,57 @@ struct S3Profile {
 
     subscript(key: String) -> String? { values[key] }
 
+    /// Returns the URL that the profile gives for a service such as `s3`; `nil` for Amazon's.
+    ///
+    /// - Throws: if the profile names a section `[services]` that does not exist.
+    func endpoint(of service: String) throws(BackupError) -> String? {
+        let key = "\(service).endpoint_url"
+        let own = self[key] ?? self["endpoint_url"]
+        guard let section = self["services"] else { return own }
+        guard let endpoints = services[section] else {
+            throw BackupError(
+                "the AWS profile [\(name)] needs a section [services \(section)], which is missing")
+        }
+        return endpoints[key] ?? own
+    }
+
     var credentials: S3Credentials? {
         S3Credentials(
             accessKey: self["aws_access_key_id"], secretKey: self["aws_secret_access_key"],
             sessionToken: self["aws_session_token"])
     }
 
-    /// Adds the lines `key = value` of this profile's section, and those before the first section.
+    /// Adds the lines `key = value` of this profile's section, those before the first section,
+    /// and the sections `[services NAME]`.
     private mutating func add(_ file: [UInt8]) throws(ValueError) {
         if file.contains(0) { throw ValueError("the file is not UTF-8 text") }
-        var isOwn = true
+        var section = [name]
+        var parent: (key: String, indentation: Int)?
         // A byte order mark would hide the first heading, and so select another profile's keys.
         let text = String(decoding: file.trimmingPrefix([0xEF, 0xBB, 0xBF]), as: UTF8.self)
         for line in text.split(whereSeparator: \.isNewline) {
             let parts = line.split(separator: "=", maxSplits: 1).map(\.trimmingBlanks)
-            if let heading = parts.first, heading.hasPrefix("[") {
-                let section = heading.dropFirst().prefix { $0 != "]" }.trimmingBlanks
-                isOwn = section == name || section == "profile \(name)"
-            } else if isOwn, parts.count == 2, !parts[1].isEmpty {
-                let key = parts[0].lowercased()
+            guard let first = parts.first, let mark = first.first, !"#;".contains(mark) else {
+                continue
+            }
+            if mark == "[" {
+                section = first.dropFirst().prefix { $0 != "]" }
+                    .split(whereSeparator: \.isWhitespace).map(String.init)
+                parent = nil
+                continue
+            }
+            var key = first.lowercased()
+            let indentation = line.prefix(while: \.isWhitespace).count
+            let hasValue = parts.count == 2 && !parts[1].isEmpty
+            if let parent, indentation > parent.indentation {
+                key = "\(parent.key).\(key)"
+            } else {
+                parent = hasValue ? nil : (key, indentation)
+            }
+            guard hasValue else { continue }
+            if section.count == 2, section[0] == "services" {
+                services[section[1], default: [:]][key] = parts[1]
+            } else if [name, "profile \(name)"].contains(section.joined(separator: " ")) {
                 do {
                     values[key] =
                         key.hasPrefix("aws_") ? try PasswordText.read(value: parts[1]) : parts[1]
