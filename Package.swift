@@ -58,6 +58,7 @@ folder(
         .target(
             name: "CCrashReport", linkerSettings: [.unsafeFlags(["-Xlinker", "--build-id=sha1"])]),
         .systemLibrary(name: "CCrypt", pkgConfig: "libcrypt", providers: [.apt(["libcrypt-dev"])]),
+        .systemLibrary(name: "CFileUser"),
         .systemLibrary(name: "CLinux"),
         .systemLibrary(
             name: "CNGHTTP2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
@@ -199,8 +200,9 @@ folder(
         module(
             "EtcdBackup",
             [
-                "CommandLineParser", "EtcdBackupPolicy", "EtcdConfig", "EtcdHTTPClient", "EtcdNet",
-                "EtcdTLS", "JSON", "RuntimeCore", "RuntimePosix", logging,
+                "CFileUser", "CommandLineParser", "EtcdBackupPolicy", "EtcdConfig",
+                "EtcdHTTPClient", "EtcdNet", "EtcdTLS", "JSON", "RuntimeCore", "RuntimePosix",
+                logging,
                 .product(name: "Crypto", package: "swift-crypto"),
             ] + nio, isSmall: true),
     ])

@@ -13,6 +13,8 @@ struct BackupDirectory: BackupStore {
     private static let partSuffix = ".part"
     /// How many files of a listing are examined within one timeout.
     private static let filesPerStep = 1_000
+    /// How many of the newest backups the probe opens. Each voter may have made one of them.
+    private static let probedBackups = 7
     /// Threads for this store alone, because a file system that hangs never gives them back.
     private static let threads = {
         let pool = NIOThreadPool(numberOfThreads: 4)
@@ -31,10 +33,21 @@ struct BackupDirectory: BackupStore {
 
     func probe() async throws(BackupError) {
         try await blocking { files in
-            try files.createDirectory(path, permissions: 0o700)
+            try SharedFiles.createDirectory(path)
             let file = "\(path)/.probe.\(UInt64.random(in: 0 ... .max))"
             try files.open(file, .replace, permissions: 0o600).close()
             try files.remove(file)
+        }
+        // Otherwise only a restore would show that this user cannot read the backups of others.
+        let names = try await blocking { try $0.list(path) { BackupName($0) != nil } }
+        for name in names.suffix(Self.probedBackups) {
+            try await blocking(for: name) { files in
+                do throws(FileError) {
+                    try files.open("\(path)/\(name)", .read, permissions: 0o600).close()
+                } catch {
+                    if error.kind == .permissionDenied { throw error }
+                }
+            }
         }
     }
 
@@ -42,7 +55,7 @@ struct BackupDirectory: BackupStore {
         -> [StoredFile]
     {
         let folder = folder(of: prefix)
-        let names = try await blocking { files -> [String] in
+        let names = try await blocking(for: folder) { files -> [String] in
             guard try files.info("\(path)/\(folder)") != nil else { return [] }
             return try files.list("\(path)/\(folder)") {
                 let name = folder + $0
@@ -52,7 +65,7 @@ struct BackupDirectory: BackupStore {
         }
         var found: [StoredFile] = []
         for start in stride(from: 0, to: names.count, by: Self.filesPerStep) {
-            found += try await blocking { files in
+            found += try await blocking(for: folder) { files in
                 try names[start...].prefix(Self.filesPerStep).compactMap { name -> StoredFile? in
                     // Another member may just have deleted the file.
                     guard let info = try files.info("\(path)/\(name)"), !info.isDirectory else {
@@ -72,13 +85,17 @@ struct BackupDirectory: BackupStore {
         let flat = name.replacing("/", with: "+")
         let incomplete = "\(path)/.\(flat).\(UInt64.random(in: 0 ... .max))\(Self.partSuffix)"
         try await blocking { files in
-            try files.createDirectory(parentPath(of: "\(path)/\(name)"), permissions: 0o700)
+            let parent = parentPath(of: "\(path)/\(name)")
+            try SharedFiles.createDirectory(parent)
+            // The folder may be older than the sharing of the store.
+            if flat != name { SharedFiles.share(parent, like: path) }
             // Another member may still be writing an incomplete file that is less than a day old.
             if BackupName(name) != nil {
                 try removeIncomplete(
                     files, before: SystemClock().now().wall.advanced(bySeconds: -86_400))
             }
             try files.open(incomplete, .replace, permissions: 0o600).close()
+            SharedFiles.share(incomplete, like: path)
         }
         do {
             var offset = 0
@@ -110,7 +127,7 @@ struct BackupDirectory: BackupStore {
     }
 
     func read(_ name: String, at offset: Int, count: Int) async throws(BackupError) -> [UInt8] {
-        try await blocking { files in
+        try await blocking(for: name) { files in
             let file = try files.open("\(path)/\(name)", .read, permissions: 0o600)
             defer { file.close() }
             return try file.read(at: offset, count: count)
@@ -118,7 +135,7 @@ struct BackupDirectory: BackupStore {
     }
 
     func remove(_ name: String) async throws(BackupError) {
-        try await blocking { files in
+        try await blocking(for: folder(of: name)) { files in
             do throws(FileError) {
                 try files.remove("\(path)/\(name)")
             } catch {
@@ -157,8 +174,10 @@ struct BackupDirectory: BackupStore {
 
     /// Runs file operations on a thread that may block. If they hang, this throws, but they may
     /// still take effect later.
+    ///
+    /// - Parameter name: the file or folder whose permissions matter; empty for the store itself.
     private func blocking<Value: Sendable>(
-        _ body: @escaping @Sendable (PosixFileSystem) throws -> Value
+        for name: String = "", _ body: @escaping @Sendable (PosixFileSystem) throws -> Value
     ) async throws(BackupError) -> Value {
         do {
             try Task.checkCancellation()
@@ -171,7 +190,7 @@ struct BackupDirectory: BackupStore {
             }
             defer { timer.cancel() }
             Self.threads.submit { _ in
-                if .now() < deadline { result.completeWith(Result { try body(PosixFileSystem()) }) }
+                if .now() < deadline { result.completeWith(Result { try run(body, for: name) }) }
             }
             return try await result.futureResult.get()
         } catch {
@@ -180,6 +199,20 @@ struct BackupDirectory: BackupStore {
                 throw failure
             }
             throw BackupError("\(failure); \(advice)", kind: failure.kind)
+        }
+    }
+
+    /// Runs file operations on the calling thread, and names the cause of a denied access.
+    private func run<Value>(_ body: (PosixFileSystem) throws -> Value, for name: String) throws
+        -> Value
+    {
+        do {
+            return try SharedFiles.withAccess(to: "\(path)/\(name)") { try body(PosixFileSystem()) }
+        } catch let error as FileError where error.adviceTopic == .permissionDenied {
+            guard Platform.current == .host, let cause = SharedFiles.foreignOwner(of: error.path)
+            else { throw error }
+            throw BackupError(
+                "\(url): \(error); \(cause); see troubleshooting.md#a-shared-backup-directory")
         }
     }
 }
