@@ -34,6 +34,7 @@ ln -s ../../bin/etcd-swift %{buildroot}/usr/lib/etcd-swift/etcdutl
 install -m 755 %{_sourcedir}/harden %{buildroot}/usr/lib/etcd-swift/harden
 install -m 755 %{_sourcedir}/migrate %{buildroot}/usr/lib/etcd-swift/migrate
 install -m 644 %{_sourcedir}/migrate-finish %{buildroot}/usr/lib/etcd-swift/migrate-finish
+install -m 755 %{_sourcedir}/migrate-guard %{buildroot}/usr/lib/etcd-swift/migrate-guard
 install -d %{buildroot}/usr/lib/systemd/system/etcd-swift.service.d
 install -D -m 644 %{_sourcedir}/etcd-swift.conf %{buildroot}/etc/etcd-swift/etcd-swift.conf
 install -D -m 644 %{_sourcedir}/etcd-swift.service %{buildroot}/usr/lib/systemd/system/etcd-swift.service
@@ -73,6 +74,7 @@ if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
     systemctl stop etcd-swift.service >/dev/null 2>&1 || :
 fi
 if [ "$1" -eq 0 ]; then
+    rm -f /etc/dnf/protected.d/etcd-swift-*.conf /etc/yum/protected.d/etcd-swift-*.conf
     # Without our program, the drop-in of "migrate switch" would keep etcd's service from starting.
     for drop_in in /etc/systemd/system/*.service.d/zz-etcd-swift.conf; do
         [ -e "$drop_in" ] || continue

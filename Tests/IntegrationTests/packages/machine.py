@@ -32,7 +32,8 @@ PATIENCE = """etcdctl() {
 # The names of etcd's installation on Debian, as migration.md lists them for a switched member.
 DEBIAN_NAMES = [(r"/etc/etcd-swift/etcd-swift\.conf", "/etc/default/etcd"), ("/etc/etcd-swift", "/etc/etcd"),
                 ("/var/lib/etcd-swift", "/var/lib/etcd/default"),
-                (r"(-[go]|systemctl [\w -]+?) etcd-swift", r"\1 etcd"), (r"etcd-swift\.service", "etcd.service")]
+                (r"(-[go]|systemctl [\w -]+?) etcd-swift", r"\1 etcd"), (r"etcd-swift\.service", "etcd.service"),
+                ("Groups=etcd-swift", "Groups=etcd")]
 
 
 class Machine:

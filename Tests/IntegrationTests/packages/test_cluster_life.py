@@ -168,7 +168,7 @@ def raise_version(member):
 def finish(member):
     migrate("migration-finish")(member)
     member.names = []
-    assert member.shell(f"find {STORE} ! -user etcd-swift") == ""
+    assert member.shell(f"find {STORE} ! -group etcd-backup -o -perm /007") == ""
 
 
 def purge(member):
