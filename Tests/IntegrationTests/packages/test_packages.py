@@ -277,9 +277,13 @@ def test_lifecycle_of_a_package(root, deb, newer_deb):
     assert '"value":"through upgrades"' in value("kept")
     assert_recovered([member], {"kept": "too"})
 
-    # Purging the package leaves nothing behind.
+    # Purging the package keeps the data. Without data, it leaves nothing behind.
     if not is_booted:
         service.stop()
+    root.run("dpkg", "-P", "etcd-swift", check=True)
+    assert root.run("stat", "-c", "%U", f"{DATA}/member/snap/db").stdout == "etcd-swift\n"
+    root.run("find", DATA, "-mindepth", "1", "-delete", check=True)
+    install(root, deb)
     root.run("dpkg", "-P", "etcd-swift", check=True)
     assert "etcd-swift" not in root.file("/etc/passwd").read_text()
     left = sorted(f for f in root.files() - before if "etcd-swift" in f)
