@@ -108,7 +108,7 @@ def test_lintian(deb):
 SYSTEMD_219 = set("""Description Documentation After Wants WantedBy Type User Group Environment EnvironmentFile
     ExecStart ExecReload Restart RestartSec TimeoutStartSec TimeoutStopSec WatchdogSec LimitNOFILE
     OOMScoreAdjust UMask CapabilityBoundingSet ProtectSystem ProtectHome PrivateTmp PrivateDevices
-    DevicePolicy RestartPreventExitStatus""".split())
+    DevicePolicy RestartPreventExitStatus RequiresMountsFor""".split())
 
 
 def test_unit_by_version(tmp_path):
@@ -116,6 +116,7 @@ def test_unit_by_version(tmp_path):
     unit = (harness.ROOT / "packaging/systemd/etcd-swift.service").read_text()
     lines = dict(re.findall(r"(?m)^(\w+)=(.*)$", unit))
     assert set(lines) == SYSTEMD_219
+    assert f"Environment=ETCD_DATA_DIR={lines['RequiresMountsFor']}\n" in unit
     # The exit code of a removed member (cluster/test_membership.py).
     assert lines["Restart"] == "on-failure" and lines["RestartPreventExitStatus"] == "3"
     assert lines["TimeoutStartSec"] == "0" and lines["ProtectSystem"] == "full"
