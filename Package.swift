@@ -161,8 +161,9 @@ folder(
         module(
             "EtcdAdmission",
             [
-                "EtcdAuth", "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto",
-                "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "Raft", "RuntimeCore", logging,
+                "EtcdAuth", "EtcdBackupPolicy", "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership",
+                "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "Raft",
+                "RuntimeCore", logging,
             ], isSmall: true),
     ])
 

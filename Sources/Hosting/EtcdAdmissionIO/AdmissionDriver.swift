@@ -15,7 +15,7 @@ package import EtcdTransport
 package import Logging
 package import NIOCore
 import NIOHTTP1
-import Raft
+package import Raft
 package import RuntimeCore
 import RuntimePosix
 
@@ -118,6 +118,8 @@ package struct AdmissionDriver: Sendable {
         if case .stop(let reason)? = outcome { return reason }
         return nil
     }
+
+    package func survey(_ question: Question) async -> Survey { await queries.survey(question) }
 
     private func perform(_ query: Admission.Query) async throws -> Admission.Event? {
         switch query {
@@ -287,6 +289,14 @@ extension AdmissionSettings {
 }
 
 extension ServerConfig {
+    /// The ID that these settings give the member if it bootstraps with the cluster state `new`.
+    package var bootstrapID: MemberID {
+        let advertised = ClusterFormation.initialMembers(
+            initialAdvertisePeerURLs.map { (name, $0.text) }, token: initialClusterToken)
+        let own = (initialMembers(initialCluster) + advertised).first { $0.name == name }
+        return own?.id ?? MemberID.none
+    }
+
     fileprivate func initialMembers(_ entries: [ClusterEntry]) -> [Member] {
         ClusterFormation.initialMembers(
             entries.map { ($0.name, $0.url.text) }, token: initialClusterToken)

@@ -4,24 +4,9 @@ package import EtcdBackupPolicy
 package import Logging
 package import RuntimeCore
 
-/// The report that the cluster of one backup line lacks the data of another line. It is a file in
-/// the store, so that all members know it, also after a restart. Its dismissal is a second file,
-/// because a store may refuse deletions.
-package struct DataLossReport: Sendable, Hashable {
-    package let line: String
-
-    fileprivate var fileName: String { "etcd-line-\(line).reported" }
-    fileprivate var dismissalName: String { "etcd-line-\(line).dismissed" }
-
-    /// Returns the reports among `files` that are not dismissed.
-    package static func open(in files: [StoredFile]) -> [DataLossReport] {
-        let names = Set(files.map(\.name))
-        return files.compactMap { file in
-            let line = file.name.trimmingPrefix("etcd-line-").prefix(while: \.isHexDigit)
-            let report = DataLossReport(line: String(line))
-            return file.name == report.fileName && !names.contains(report.dismissalName)
-                ? report : nil
-        }
+extension DataLossReport {
+    package func write(to store: any BackupStore) async throws(BackupError) {
+        try await store.write(fileName, text: "This line lacks the data of another.\n")
     }
 
     package func dismiss(in store: any BackupStore) async throws(BackupError) {
@@ -47,15 +32,21 @@ package struct DataLossWatch: Sendable {
     private var isNewCluster: Bool?
     /// The value of `metrics.otherLines` at the last update.
     private var otherLines = 0
+    private let bootstrapID: UInt64
+    /// Whether the last call of `link` has succeeded.
+    private var isLinked = false
 
     /// Create it before the member's first backup.
+    ///
+    /// - Parameter bootstrapID: the member ID that derives from the settings.
     package init(
         store: any BackupStore, metrics: BackupMetrics, clock: any Clock, logger: Logger,
-        lineage: @escaping @Sendable () async throws -> BackupLineage
+        bootstrapID: UInt64, lineage: @escaping @Sendable () async throws -> BackupLineage
     ) {
         self.store = store
         self.metrics = metrics
         self.logger = logger
+        self.bootstrapID = bootstrapID
         self.lineage = lineage
         startSeconds = CivilDate(clock.now().wall).unixSeconds
     }
@@ -64,11 +55,13 @@ package struct DataLossWatch: Sendable {
     /// it uses the store only while a loss is reported, or if the other lines have changed.
     package mutating func update() async throws {
         let lineCount = metrics.otherLines
-        guard isNewCluster == nil || metrics.reportsLoss || lineCount != otherLines else { return }
+        guard isNewCluster == nil || !isLinked || metrics.reportsLoss || lineCount != otherLines
+        else { return }
         let files = try await store.files()
         let lineage = try await lineage()
         // A report names the line, which a forced new cluster has yet to choose.
         if lineage.branch == 0 { return }
+        isLinked = (try? await link(lineage, files)) != nil
         let isBehind = metrics.reportsLoss ? true : try await isBehind(lineage, files)
         otherLines = lineCount
         let backups = files.compactMap { BackupName($0.name) }
@@ -90,8 +83,16 @@ package struct DataLossWatch: Sendable {
             raise(candidates: others.subtracting(reported))
         } else if isNewCluster == true && followsOthers || isBehind {
             raise(candidates: others.subtracting(reported))
-            try await store.write(report.fileName, text: "This line lacks the data of another.\n")
+            try await report.write(to: store)
         }
+    }
+
+    /// Writes the file by which a successor of this cluster recognizes its line, if that is needed.
+    private func link(_ lineage: BackupLineage, _ files: [StoredFile]) async throws {
+        guard let name = LossCheck.linkName(of: lineage, bootstrapID: bootstrapID),
+            !files.contains(where: { $0.name == name })
+        else { return }
+        try await store.write(name, text: "A member of this line has the settings of this ID.\n")
     }
 
     /// Returns whether another line of the same cluster has writes that this line lacks.
@@ -109,14 +110,13 @@ package struct DataLossWatch: Sendable {
     private func raise(candidates: Set<String>) {
         if metrics.lossReport == .open { return }
         metrics.lossReport = .open
-        let choice = candidates.count == 1 ? "--line \(candidates.joined()) " : ""
         logger.error(
             "this cluster lacks the data of earlier backups",
             metadata: [
                 "url": "\(store.url)", "see": "troubleshooting.md#revision-went-back",
                 "recommended": .string(
                     "to get that data back, and discard all writes since, stop all members, and "
-                        + "run etcd-swift snapshot restore \(choice)--move-aside"),
+                        + "run \(DataLossReport.restoreCommand(candidates: candidates))"),
             ])
     }
 }

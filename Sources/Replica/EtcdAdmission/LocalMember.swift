@@ -1,5 +1,6 @@
 //  The state of this process that its procedures and its peer port share.
 
+import EtcdBackupPolicy
 package import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
@@ -83,6 +84,9 @@ package final class LocalMember: Sendable {
         var hasTriedJoin = false
         /// Why the promotion of this learner cannot proceed; `nil` if it can.
         var promotionSituation: Situation?
+        var lossCheck: LossCheck.State?
+        var lossWitnesses: [UInt64] = []
+        var lossReason: String?
         var offer: FoundingOffer?
         /// A summary of the data in the corrupted files, which peers see during a repair.
         var dataSummary = DataSummary()
@@ -99,6 +103,11 @@ package final class LocalMember: Sendable {
         var callers: [String] = []
         /// The peers that wait because their data conflicts with that of this serving member.
         var waitingPeers: [PeerReport] = []
+
+        /// `lostData` comes first, because the other situations come and go during its restore.
+        var shownSituation: Situation? {
+            lossReason == nil ? situation ?? promotionSituation : .lostData
+        }
     }
 
     static let callersMax = 16
@@ -137,7 +146,7 @@ package final class LocalMember: Sendable {
     package var record: AdmissionRecord { status.withLock { $0.record } }
     package var opened: OpenedMember? { status.withLock { $0.opened } }
     /// Why the member waits, if it does.
-    package var situation: Situation? { status.withLock { $0.situation ?? $0.promotionSituation } }
+    package var situation: Situation? { status.withLock { $0.shownSituation } }
     /// True from the detection of corruption until the member serves again.
     package var isRepairing: Bool { status.withLock { $0.hasFinding || $0.record.phase != .idle } }
     /// Whether a restart of the process must ignore `--force-new-cluster`. The operator meant it
@@ -281,8 +290,8 @@ package final class LocalMember: Sendable {
         let status = status.withLock { $0 }
         if status.isServing, status.state == .member { return nil }
         return MemberWait(
-            activity(status), situation: status.situation ?? status.promotionSituation,
-            reason: status.reason, cause: status.cause)
+            activity(status), situation: status.shownSituation,
+            reason: status.lossReason ?? status.reason, cause: status.cause)
     }
 
     private func activity(_ status: Status) -> MemberWait.Activity {
@@ -320,6 +329,8 @@ package final class LocalMember: Sendable {
         report.offer = status.offer
         report.dataSummary = status.dataSummary
         report.situation = status.situation
+        report.lossCheck = status.lossCheck
+        report.lossWitnesses = status.lossWitnesses
         report.canWrite = false
         // Withdraw the offer if there is a WAL now: a volume may have been mounted since the last
         // round.

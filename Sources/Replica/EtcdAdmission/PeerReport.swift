@@ -1,6 +1,7 @@
 //  The request with which a member asks its peers for their state, and their response
 //  (Admission.md, "The question").
 
+import EtcdBackupPolicy
 package import EtcdDataDirectory
 package import EtcdMembership
 package import EtcdReplica
@@ -96,6 +97,10 @@ package struct PeerReport: Sendable {
     package var canWrite = true
     /// Why it waits, if it does.
     package var situation: Situation?
+    /// What it has learned from its backup store before it serves.
+    var lossCheck: LossCheck.State?
+    /// The IDs of the members for whose stores it waits.
+    var lossWitnesses: [UInt64] = []
     /// How far the asking member has acknowledged the Raft log, as far as this process knows.
     package var acknowledgement: Acknowledgement?
     /// The bytes that it has received from each peer since its start.
@@ -167,6 +172,8 @@ extension PeerReport {
         lines.add("last-term", dataSummary.lastTerm.rawValue)
         lines.add("writes", canWrite)
         lines.add("situation", situation?.rawValue)
+        lines.add("loss-check", lossCheck?.rawValue)
+        for id in lossWitnesses { lines.add("loss-witness", id) }
         lines.add("your-term", acknowledgement?.term.rawValue)
         lines.add("your-index", acknowledgement?.index.rawValue)
         for (id, bytes) in receivedBytes.sorted(by: { $0.key < $1.key }) {
@@ -199,6 +206,8 @@ extension PeerReport {
         dataSummary.lastTerm = Term(lines["last-term"] ?? UInt64(0))
         canWrite = lines["writes"] ?? false
         situation = Situation(rawValue: lines["situation"] ?? "")
+        lossCheck = LossCheck.State(rawValue: lines["loss-check"] ?? "")
+        lossWitnesses = lines.all("loss-witness").compactMap { UInt64($0) }
         if let term: UInt64 = lines["your-term"], let index: UInt64 = lines["your-index"],
             term < Self.termLimit
         {

@@ -4,7 +4,7 @@ package import EtcdBackupPolicy
 package import RuntimeCore
 
 /// The backup line that a member last used. Tools cannot read it from the database while the member
-/// runs, and do not see the member's command line. No decision of the member depends on this file.
+/// runs, and do not see the member's command line. Only a member that serves clients writes it.
 package struct BackupRecord: Sendable, Hashable {
     /// The URL of the store.
     package let url: String

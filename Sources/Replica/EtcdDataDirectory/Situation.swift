@@ -25,6 +25,8 @@ package enum Situation: String, Sendable, CaseIterable {
     /// The member's data conflicts with that of its peers, for example after a restore of only some
     /// members.
     case otherData = "other-data"
+    /// The cluster has bootstrapped empty, and its backup store has its earlier data.
+    case lostData = "lost-data"
     /// The peers have different keys, and no majority among them.
     case peersDiffer = "peers-differ"
     /// The member has lost entries that it acknowledged, and the current leader does not resend
@@ -46,7 +48,8 @@ package enum Situation: String, Sendable, CaseIterable {
         switch self {
         case .missingFiles, .copy, .otherData, .peersDiffer, .lostQuorum, .corrupted, .removed:
             .offlineTool
-        case .locked, .noLogin, .wrongSettings, .emptied, .moved, .behind, .noMajority: nil
+        case .locked, .noLogin, .wrongSettings, .emptied, .moved, .lostData, .behind, .noMajority:
+            nil
         }
     }
 }

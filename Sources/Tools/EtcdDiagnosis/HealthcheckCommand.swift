@@ -2,6 +2,7 @@
 
 package import CommandLineParser
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdNet
 import EtcdTLS
@@ -126,7 +127,12 @@ package enum HealthcheckCommand {
             if case .closed = verdict, unfit.isEmpty { hasOtherFault = true }
             switch verdict {
             case .healthy: return nil
-            case .unhealthy(let reason), .reported(let reason): return "is unhealthy: \(reason)"
+            case .reported(let reason): return "is unhealthy: \(reason)"
+            case .unhealthy(let reason):
+                let wait = await WaitSurvey.askLocally(endpoint)?.situation.map {
+                    "; the member waits in the situation \($0.rawValue); see \($0.section)"
+                }
+                return "is unhealthy: \(reason)\(wait ?? "")"
             case .closed(let reason) where query.certificates.isEmpty:
                 return "is unhealthy: \(reason)"
             case .serverRejected(let reason):

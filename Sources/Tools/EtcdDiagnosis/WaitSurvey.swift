@@ -37,7 +37,7 @@ struct WaitSurvey: Sendable {
         let direct = await concurrently(absent) { member -> MemberWait? in
             if let wait = await ask(member.peerURLs) { return wait }
             for url in member.clientURLs {
-                if let wait = await askLocally(url) { return wait }
+                if let wait = await Self.askLocally(url) { return wait }
             }
             return nil
         }
@@ -51,7 +51,7 @@ struct WaitSurvey: Sendable {
         let listed = absent.flatMap(\.clientURLs)
         let unlisted = silent.filter { !listed.contains(settings.origin($0)) }
         let local = await concurrently(unlisted) {
-            await askLocally(settings.origin($0))
+            await Self.askLocally(settings.origin($0))
         }
         for case (let endpoint, let wait?) in zip(unlisted, local) {
             // Peers may report the same member without its client URL. Match it by its state, so
@@ -77,7 +77,7 @@ struct WaitSurvey: Sendable {
     ///
     /// A local process may advertise the URL of another machine. The response is therefore accepted
     /// only if the URL has an address of this machine, which is tested by binding to it.
-    private func askLocally(_ origin: String) async -> MemberWait? {
+    static func askLocally(_ origin: String) async -> MemberWait? {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         guard let url = try? ConfigURL(origin), !url.scheme.isUnix,
             let response = await LocalSocket(url, trustsPort: true)

@@ -21,6 +21,7 @@ import harness
 import rawhttp
 import releases
 from auth_tools import enable_auth
+from backup_tools import await_backups, backing_up
 from corruption import SECONDS, destroy_database, fill, flip, paths, restore, roll_back, save
 from joining import isolated
 from notify_socket import NotifySocket
@@ -385,6 +386,16 @@ def join(scene, _):
     advice = scene.leave_alone(member)
     assert "quorum" in advice and "--join" not in advice
     assert_recovered([member, members[0], *(peer.start() for peer in members[1:])], keys)
+
+
+@case("lost-data")
+def lost_data(scene):
+    url = f"file://{scene.fixture('tmp_path')}/backups"
+    member = scene.fixture("start")(flags=backing_up(url))
+    await_backups(1, member)
+    empty(member, "new")
+    assert url in scene.leave_alone(member)
+    run("snapshot", "dismiss", url)
 
 
 @pytest.mark.long

@@ -4,6 +4,7 @@ command for each member."""
 import re
 import shlex
 import shutil
+import time
 from pathlib import Path
 
 import pytest
@@ -47,9 +48,13 @@ def test_total_loss(closing, tmp_path):
     for member in cluster.members:
         member.kill()
         shutil.rmtree(member.data_dir)
-        # A member must report the loss without waiting for its next scheduled backup.
-        member.flags += ["--backup-interval", "1h"]
-    cluster.start()
+    # Times in the names of backups have whole seconds, and the old ones must be older than the new cluster.
+    time.sleep(1)
+    # The backups are mounted too late to keep the empty cluster from serving.
+    (tmp_path / "backups").rename(tmp_path / "unmounted")
+    await_backups(1, *cluster.start().members)
+    for path in sorted((tmp_path / "unmounted").glob("etcd-*"), reverse=True):
+        path.rename(tmp_path / "backups" / path.name)
     for member in cluster.members:
         eventually(lambda: f"snapshot restore --line {line} " in member.current_log(), 30, "the advice")
     assert diagnose("--endpoints", first.client)["revision-went-back"]["severity"] == "problem"
@@ -67,8 +72,6 @@ def test_total_loss(closing, tmp_path):
     for member in others:
         done = restore(member, *shlex.split(printed.splitlines()[-1])[3:])
         assert done.stdout.splitlines()[-1:] == printed.splitlines()[-1:], done
-    for member in cluster.members:
-        member.flags += ["--backup-interval", "1s"]
     assert_restored(cluster.start().members, expected)
     for member in cluster.members:
         eventually(lambda: metric(member, "other_lines") > 0, 30, "a look into the store")

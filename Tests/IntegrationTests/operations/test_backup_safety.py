@@ -35,13 +35,13 @@ def test_empty_start(start, closing, url, tmp_path):
     member.kill()
     good = names(url)
     shutil.rmtree(member.data_dir)
-    member.start().wait_ready()
-    await_backups(1, member)
+    member.start()
+    eventually(lambda: "lost-data" in member.current_log(), 30, "the wait")
+    examples.run("backup-dismiss", {"file:///var/backups/etcd": url})
+    await_backups(1, member.wait_ready())
     put(member, 20, "bad")
     await_backups(3, member)
     assert good <= names(url)
-    assert "revision went back" in member.log() and metric(member, "revision_went_back") == 1
-    examples.run("backup-dismiss", {"file:///var/backups/etcd": url})
     eventually(lambda: metric(member, "revision_went_back") == 0, 30, "the dismissal")
     member.kill()
     rows = listed(url)[0]

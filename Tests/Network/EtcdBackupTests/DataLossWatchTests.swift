@@ -30,8 +30,9 @@ import Testing
         let metrics = BackupMetrics(intervalNanoseconds: 1)
         metrics.update { $0.revisionWentBack = isBehind }
         let lineage = lineage(line, beganEmpty: beganEmpty)
-        var watch = DataLossWatch(store: store, metrics: metrics, clock: clock, logger: log.logger)
-        { lineage }
+        var watch = DataLossWatch(
+            store: store, metrics: metrics, clock: clock, logger: log.logger, bootstrapID: 1
+        ) { lineage }
         return {
             let others = Set(try await store.backups().map(\.name.line)).subtracting([lineage.line])
             metrics.update { $0.otherLines = others.count }

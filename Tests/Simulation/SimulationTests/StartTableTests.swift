@@ -127,7 +127,9 @@ struct StartTableTests {
         let names = String(decoding: text, as: UTF8.self).split(separator: "\n")
             .drop { $0 != "## Startups that need no operator" }
             .filter { $0.hasPrefix("| `") }.map { String($0.split(separator: "`")[1]) }
-        #expect(Set(names) == Set(Row.all.map(\.name)))
+        // The simulated operator has no backup store. `LossCheckTests` runs that situation.
+        let simulated = Situation.allCases.filter { $0 != .lostData }
+        #expect(Set(names) == Set(Row.all.map(\.name) + [Situation.lostData.rawValue]))
         let guide = try PosixFileSystem().contents(
             of: "\(root)/packaging/manual/troubleshooting.md")
         let sections = String(decoding: guide, as: UTF8.self).split(separator: "\n")
@@ -135,7 +137,7 @@ struct StartTableTests {
             .compactMap { Situation(rawValue: String($0.split(separator: "`")[1])) }
         #expect(sections == Situation.allCases)
         #expect(names.suffix(Situation.allCases.count) == Situation.allCases.map(\.rawValue))
-        #expect(Row.all.filter { $0.logs == nil }.map(\.name) == Situation.allCases.map(\.rawValue))
+        #expect(Row.all.filter { $0.logs == nil }.map(\.name) == simulated.map(\.rawValue))
     }
 
     @Test("a member that is removed before it receives any entry detects and records its removal")

@@ -3,7 +3,6 @@
 import EtcdAdmission
 import EtcdAdmissionIO
 import EtcdAuth
-import EtcdHTTPServer
 import EtcdMembership
 import EtcdNet
 import EtcdPeerServices
@@ -13,7 +12,6 @@ import EtcdRequests
 import EtcdStateMachine
 import Logging
 import NIOCore
-import NIOHTTP1
 import RuntimeCore
 
 /// Gives root the password and the role root, and enables authentication, unless it is enabled.
@@ -109,33 +107,5 @@ struct AuthSetup: Sendable {
         case .v3(.failure(let error))?, .failed(let error)?: return error.text
         default: return ServerError.timeout.text
         }
-    }
-}
-
-/// A handler of the metrics ports for a member with a root password. Until the member has enabled
-/// authentication, it fails all probes except those for liveness.
-struct AuthSetupProbes: HTTPHandler {
-    let local: LocalMember
-    let store: AuthStore
-    let next: any HTTPHandler
-
-    func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
-        -> HTTPBodyPlan
-    {
-        next.plan(for: head, responder: responder)
-    }
-
-    func handle(
-        _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
-    ) {
-        if local.isServing || store.isEnabled
-            || ["/livez", "/metrics"].contains(where: head.target.hasPrefix)
-        {
-            return next.handle(head, body: body, responder: responder)
-        }
-        responder.respond(
-            status: 503, headers: ["Content-Type": "text/plain; charset=utf-8"],
-            body: ByteBuffer(
-                string: #"{"health":"false","reason":"authentication is not enabled yet"}"#))
     }
 }

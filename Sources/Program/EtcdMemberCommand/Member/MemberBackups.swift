@@ -25,6 +25,8 @@ struct MemberBackups: Sendable {
     /// `nil` without an archive.
     let archive: ArchiveStatus?
     let directory: DataDirectory
+    /// The member ID that derives from the settings. The member's real ID may differ.
+    let bootstrapID: UInt64
     let replica: Replica
     let transport: PeerTransport
     let handler: RequestHandler
@@ -37,7 +39,7 @@ struct MemberBackups: Sendable {
     /// Makes backups until the calling task is cancelled. On cancellation, it does not wait for a
     /// backup in progress.
     ///
-    /// - Parameter isPublished: whether the member has joined its cluster.
+    /// - Parameter isPublished: whether the member serves clients.
     func run(isPublished: @escaping @Sendable () -> Bool) async {
         let store: any BackupStore
         do throws(BackupError) {
@@ -61,8 +63,8 @@ struct MemberBackups: Sendable {
                 try? await Task.sleep(for: .milliseconds(100))
             }
             let watch = DataLossWatch(
-                store: store, metrics: metrics, clock: clock, logger: logger, lineage: backupLineage
-            )
+                store: store, metrics: metrics, clock: clock, logger: logger,
+                bootstrapID: bootstrapID, lineage: backupLineage)
             await withDiscardingTaskGroup { group in
                 group.addTask { await recordLine(in: store) }
                 group.addTask { await run(watch) }

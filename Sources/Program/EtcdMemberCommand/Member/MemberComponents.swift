@@ -110,7 +110,7 @@ struct MemberComponents: Sendable {
                     ArchiveStatus(
                         $0, intervalNanoseconds: settings.archiveNanoseconds ?? 0, backups: metrics)
                 },
-                directory: DataDirectory(config),
+                directory: DataDirectory(config), bootstrapID: config.bootstrapID.rawValue,
                 replica: replica, transport: transport, handler: handler,
                 loop: loops.clients.next(),
                 clock: clock, logger: logger)
@@ -202,11 +202,9 @@ struct MemberComponents: Sendable {
             services: ReplicaPeerServices(
                 handler: handler, dispatcher: procedures.dispatcher,
                 relay: relay, background: threads.reads))
-        var metrics: any HTTPHandler = HTTPRouter(
-            settings: routerSettings, surface: .metrics, services: services)
-        if hasRootPassword {
-            metrics = AuthSetupProbes(local: admission.local, store: replica.v3.auth, next: metrics)
-        }
+        let metrics = StartProbes(
+            local: admission.local, auth: hasRootPassword ? replica.v3.auth : nil,
+            next: HTTPRouter(settings: routerSettings, surface: .metrics, services: services))
         return MemberListeners.Handlers(
             peers: AdmissionHandler(admission, next: peers, running: (transport, handler)),
             clients: clients, metrics: metrics,

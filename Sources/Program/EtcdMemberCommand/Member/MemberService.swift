@@ -34,6 +34,7 @@ final class MemberService: Sendable {
 
     private let config: ServerConfig
     private let parts: MemberComponents
+    private let lossWait: LossWait
     /// `nil` without a root password.
     private let authSetup: AuthSetup?
     private let wiring: RoleWiring
@@ -70,6 +71,8 @@ final class MemberService: Sendable {
             preconditionFailure("no files are open")
         }
         self.parts = parts
+        lossWait = LossWait(
+            parts, snapshot: files.snapshot.metadata, systemd: systemd, logger: logger)
         authSetup = rootPassword.map {
             AuthSetup(password: $0, parts: parts, systemd: systemd, logger: logger)
         }
@@ -122,6 +125,7 @@ final class MemberService: Sendable {
                     guard (try? await Task.sleep(for: .milliseconds(100))) != nil else { return }
                 }
                 if listeners.acceptsClients { continue }
+                guard await lossWait.run() else { return }
                 if await authSetup?.run() == false { return }
                 await published()
             }

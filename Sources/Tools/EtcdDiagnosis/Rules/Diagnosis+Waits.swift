@@ -104,6 +104,9 @@ extension Situation {
         case .otherData:
             "check that every member runs on the right data directory; to choose which "
                 + "data to keep, see troubleshooting.md#other-data"
+        case .lostData:
+            "mount the members' data volumes, or restore a backup; if the cluster is meant to be "
+                + "empty, run `etcd-swift snapshot dismiss`; see troubleshooting.md#lost-data"
         case .peersDiffer:
             "find out which peer has the right data; see troubleshooting.md#peers-differ"
         case .behind:

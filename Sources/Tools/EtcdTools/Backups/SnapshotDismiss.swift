@@ -2,6 +2,7 @@
 
 import CommandLineParser
 import EtcdBackup
+import EtcdBackupPolicy
 import EtcdToolSupport
 
 enum SnapshotDismiss {

@@ -1,6 +1,7 @@
 //  Asks the other members whether they still serve, before a restore replaces their cluster.
 
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdMembership
 import EtcdProcessSupport
@@ -65,7 +66,7 @@ struct RunningPeers {
         return channel != nil
     }
 
-    /// Returns `nil` if the process at `url` does not run as a member.
+    /// Returns `nil` if the process at `url` does not run as a member, or waits for a restore.
     private static func ask(_ url: String, _ tls: TLSOptions) async throws -> Peer? {
         let loops = MultiThreadedEventLoopGroup.singleton
         let client = HTTPClient(loops: loops, tls: try TLSContext(tls))
@@ -81,6 +82,8 @@ struct RunningPeers {
         guard let cluster = list.response.headers.first(name: "X-Etcd-Cluster-ID"),
             let members = try? parseMemberList(list.body), !members.isEmpty
         else { return nil }
+        let wait = MemberWait(text: try await get(MemberWait.path).body.text[...])
+        if wait?.situation == .lostData { return nil }
         let status = try await get("/members/status")
         return Peer(
             url: url, cluster: cluster, members: members,

@@ -90,6 +90,7 @@ extension OperatorSimulation {
             else { return }
             stop(leader)
             try start([leader])
+        case .lostData: throw Violation(description: "a member without backups waits: \(states)")
         case .peersDiffer, .lostQuorum, .noMajority: try continueCluster(from: nil)
         }
     }

@@ -1,0 +1,55 @@
+//  What the members of a new cluster tell each other about their backup stores.
+
+package import EtcdBackupPolicy
+import EtcdMembership
+import EtcdReplica
+import Raft
+import RuntimeCore
+
+extension LocalMember {
+    /// What this member has learned from its store; `nil` before it has a reason to ask.
+    package var lossCheck: LossCheck.State? {
+        get { status.withLock { $0.lossCheck } }
+        set { status.withLock { $0.lossCheck = newValue } }
+    }
+
+    /// Tells the peers the present state of `check`.
+    package func publish(_ check: LossCheck) {
+        status.withLock {
+            $0.lossCheck = check.state
+            $0.lossWitnesses = check.verdict == .wait ? check.witnesses.sorted() : []
+        }
+    }
+
+    /// Why the member waits in the situation `lostData`; `nil` if it does not.
+    package var lossReason: String? {
+        get { status.withLock { $0.lossReason } }
+        set { status.withLock { $0.lossReason = newValue } }
+    }
+
+    /// Returns the request for the reports of the peers.
+    ///
+    /// - Parameter onlyConnected: whether to skip the peers that may cost a timeout.
+    package func lossQuestion(onlyConnected: Bool) -> Question {
+        guard let opened else { return Question(urls: []) }
+        let peers = opened.others.filter {
+            !onlyConnected || opened.peers.activeSince($0.id) != nil
+        }
+        return Question(
+            urls: peers.flatMap(\.peerURLs), member: opened.id, clusterID: opened.clusterID)
+    }
+
+    /// Returns the `lossCheck` of the peers of this member's lineage, by their IDs. A peer that has
+    /// not responded counts as `lost` if another one waits for it.
+    package func lossChecks(in survey: Survey) -> [UInt64: LossCheck.State] {
+        guard let opened else { return [:] }
+        var states: [UInt64: LossCheck.State] = [:]
+        for peer in survey.reports where opened.sharesLineage(with: peer) {
+            for id in peer.lossWitnesses where id != opened.id.rawValue && states[id] == nil {
+                states[id] = .lost
+            }
+            if let state = peer.lossCheck { states[peer.member.rawValue] = state }
+        }
+        return states
+    }
+}
