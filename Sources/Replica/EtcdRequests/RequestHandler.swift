@@ -57,8 +57,7 @@ package final class RequestHandler: Sendable {
         cluster = ClusterRequests(replica, proposer: proposer, versions: versions, peers: peers)
         maintenance = MaintenanceRequests(
             replica, proposer: proposer, apply: apply, pool: pools.scans, peers: peers)
-        v2 = V2Requests(
-            replica, proposer: proposer, apply: apply, peers: peers, longReads: reads.longReads)
+        v2 = V2Requests(replica, proposer: proposer, apply: apply, peers: peers)
     }
 
     package var status: ReplicaStatus { replica.status }

@@ -154,23 +154,22 @@ package final class V2State: Sendable {
         path.count > 64 && content.read { $0.store.hasCostlyParents(path) }
     }
 
-    /// Reads the node at `path` from this member's store, which may be behind the leader. It holds
-    /// the lock only to find the node, so a long list delays no write.
-    package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime)
-        -> Result<V2Event, V2Error>
-    {
+    /// Finds the node at `path` in this member's store, which may be behind the leader. It holds
+    /// the lock only for that, so a long list delays no write.
+    package func find(_ path: Bytes, recursive: Bool) -> Result<V2Listing, V2Error> {
         content.read { content in
             Result { () throws(V2Error) in
                 try content.rejectIfOutdated()
                 return try content.store.find(path, recursive: recursive)
             }
         }
-        .map { $0.event(now: now) }
     }
 
-    /// Returns at least the number of nodes that a read of `path` lists.
-    package func count(at path: Bytes, recursive: Bool) -> Int {
-        content.read { $0.store.count(at: path, recursive: recursive) }
+    /// Like `find`, but returns the response.
+    package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime)
+        -> Result<V2Event, V2Error>
+    {
+        find(path, recursive: recursive).map { $0.event(now: now) }
     }
 
     /// Returns whether a request sets the TTL of an existing directory, as `updatedir` does.

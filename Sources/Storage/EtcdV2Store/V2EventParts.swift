@@ -2,7 +2,7 @@
 //  its own escaped copy of all values.
 
 import JSON
-import RuntimeCore
+package import RuntimeCore
 
 /// An encoder that returns the JSON of an event in parts. Together they equal the output of
 /// `V2Event.writeJSON`.
@@ -14,15 +14,39 @@ package struct V2EventParts {
         case text(StaticString)
         case node(V2NodeView)
         case value(Bytes)
-        case children([V2NodeView], from: Int)
-        /// The rest of a node after its value or children.
-        case end(V2NodeView)
+        /// The rest of a file after its value.
+        case endOfFile(V2NodeView)
+        /// A child of a listed directory, or a group of them, with the levels to list below it.
+        case child(V2Node, levels: Int)
+        /// The rest of a directory after its children.
+        case endOfList(V2NodeView)
     }
 
     private let style: V2NodeView.Style
     private var bytes: [UInt8] = []
     /// What remains to be written, the next step last.
     private var steps: [Step] = []
+    /// The time of a list, from which its TTLs are counted.
+    private var now = WallTime(unixNanoseconds: 0)
+    private var valueBytesMax = Int.max
+    /// Whether the innermost directory has shown no child yet.
+    private var awaitsFirstChild = false
+
+    /// Prepares to encode the response to a read directly from the tree, without a copy of it.
+    ///
+    /// - Parameter valueBytesMax: longer values are cut to this length.
+    package init(
+        _ listing: V2Listing, now: WallTime, isExact: Bool, valueBytesMax: Int = .max,
+        strippingPrefixLength: Int
+    ) {
+        style = V2NodeView.Style(prefixLength: strippingPrefixLength, isExact: isExact)
+        self.now = now
+        self.valueBytesMax = valueBytesMax
+        bytes.reserveCapacity(min(listing.bytesMax, 4 << 10))
+        bytes.append("{\"action\":\"get\",\"node\":")
+        steps = [.text("}\n")]
+        write(listing.node, levels: listing.levels)
+    }
 
     /// Prepares to encode `event`. The other parameters are those of `V2Event.writeJSON`.
     package init(_ event: V2Event, noValueOnSuccess: Bool, strippingPrefixLength: Int) {
@@ -47,61 +71,83 @@ package struct V2EventParts {
     ///
     /// - Parameter partBytes: the part ends at the first opportunity after this size.
     package mutating func next(bytes partBytes: Int = 256 << 10) -> [UInt8] {
-        while bytes.count < partBytes, let step = steps.popLast() { perform(step, partBytes) }
+        // Only the first part has a beginning, and most responses end within it.
+        if bytes.isEmpty, !steps.isEmpty { bytes.reserveCapacity(partBytes + 1_024) }
+        while bytes.count < partBytes, let step = steps.popLast() { perform(step) }
         defer { bytes = [] }
         return bytes
     }
 
-    private static func isShort(_ node: V2NodeView) -> Bool {
-        node.nodes.isEmpty && (node.value?.count ?? 0) <= sliceBytes
+    /// The memory of the encoder itself.
+    package var memoryBytes: Int { steps.capacity * MemoryLayout<Step>.stride }
+
+    /// Returns the memory that the rest of a list keeps, and that the store no longer has, because
+    /// these nodes were changed or deleted. The time is in proportion to the changes.
+    package func oldBlocks(beside present: V2Image) -> [V2Block] {
+        var blocks: [V2Block] = []
+        for case .child(let node, _) in steps {
+            node.addOldBlocks(beside: present.root.parent(of: node.path), to: &blocks)
+        }
+        return blocks
     }
 
-    private mutating func perform(_ step: Step, _ partBytes: Int) {
+    /// Returns whether a node is written in one step. Only reads have nodes with children, and long
+    /// ones are encoded from their `V2Listing`.
+    private static func isShort(_ node: V2NodeView) -> Bool {
+        (node.value?.count ?? 0) <= sliceBytes
+    }
+
+    private mutating func perform(_ step: Step) {
         switch step {
         case .text(let text): bytes.append(text)
-        case .node(let node) where Self.isShort(node):
-            node.writeJSON(into: &bytes, style)
-        case .node(let node):
-            node.writeKey(into: &bytes, style)
-            steps.append(.end(node))
-            if let value = node.value {
-                bytes.append("\"value\":\"")
-                steps.append(.value(value))
-            } else {
-                node.writeAttributes(into: &bytes)
-                bytes.append("\"nodes\":[")
-                steps.append(.children(node.nodes, from: 0))
-            }
+        case .node(let node): write(node)
         case .value(let value):
             let end = Self.endOfSlice(of: value)
             bytes.appendEscaped(value.prefix(end), invalid: style.invalid)
             if end < value.count { steps.append(.value(value.dropFirst(end))) }
-        case .children(let children, var next):
-            bytes.reserveCapacity(min(partBytes, 512 * (children.count - next)) + 1_024)
-            // Short nodes are written in place, because a step would copy them.
-            children.withUnsafeBufferPointer { children in
-                while next < children.count - 1, bytes.count < partBytes,
-                    Self.isShort(children[next])
-                {
-                    children[next].writeJSON(into: &bytes, style)
-                    bytes.append(UInt8(ascii: ","))
-                    next += 1
-                }
-            }
-            if next < children.count - 1 {
-                steps.append(.children(children, from: next + 1))
-                steps.append(.text(","))
-            }
-            steps.append(.node(children[next]))
-        case .end(let node):
-            if node.value == nil {
-                bytes.append("],")
+        case .endOfFile(let node):
+            bytes.append("\",")
+            node.writeAttributes(into: &bytes)
+            node.writeIndexes(into: &bytes)
+        case .child(let group, let levels) where group.kind == .group:
+            queue(itemsOf: group, levels: levels)
+        case .child(let node, let levels):
+            if node.isHidden { return }
+            if exchange(&awaitsFirstChild, with: false) {
+                bytes.append("\"nodes\":[")
             } else {
-                bytes.append("\",")
-                node.writeAttributes(into: &bytes)
+                bytes.append(UInt8(ascii: ","))
             }
+            write(node, levels: levels)
+        case .endOfList(let node):
+            if !exchange(&awaitsFirstChild, with: false) { bytes.append("],") }
             node.writeIndexes(into: &bytes)
         }
+    }
+
+    private mutating func write(_ node: V2NodeView) {
+        guard let value = node.value, !Self.isShort(node) else {
+            return node.writeJSON(into: &bytes, style)
+        }
+        node.writeKey(into: &bytes, style)
+        bytes.append("\"value\":\"")
+        steps += [.endOfFile(node), .value(value)]
+    }
+
+    private mutating func write(_ node: V2Node, levels: Int) {
+        var view = node.view(now: now)
+        if node.value.count > valueBytesMax { view.value = node.value.prefix(valueBytesMax) }
+        guard levels > 0, !node.items.isEmpty else { return write(view) }
+        view.writeKey(into: &bytes, style)
+        view.writeAttributes(into: &bytes)
+        awaitsFirstChild = true
+        steps.append(.endOfList(view))
+        queue(itemsOf: node, levels: levels - 1)
+    }
+
+    /// Queues each item by itself, so that those that are written no longer keep their memory.
+    private mutating func queue(itemsOf node: V2Node, levels: Int) {
+        for item in node.items.reversed() { steps.append(.child(item, levels: levels)) }
     }
 
     /// Returns the length of the next slice of `value` to escape. It never divides a UTF-8

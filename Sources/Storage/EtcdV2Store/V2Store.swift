@@ -147,13 +147,6 @@ package final class V2Store {
         lookUp(V2Path(path)).node?.view(now: now, levels: .max, showsHidden: true)
     }
 
-    /// Returns at least the number of nodes that a read of `path` lists. Not counted in the
-    /// statistics.
-    package func count(at path: Bytes, recursive: Bool) -> Int {
-        guard let node = lookUp(V2Path(path)).node else { return 0 }
-        return recursive || node.hasGroups ? Int(node.totals.count) : node.items.count
-    }
-
     /// Whether there is a directory at `path`. Not counted in the statistics.
     package func isDirectory(_ path: Bytes) -> Bool {
         lookUp(V2Path(path)).node?.isDirectory == true

@@ -76,8 +76,6 @@ struct SizeTests {
             try store.put("/d/\(shift)/k", value, expires: time(9))
             events.append(try store.put("/d/\(shift)/k", value))
         }
-        try store.put("/d/empty", dir: true)
-        events.append(try store.read("/", recursive: true))
         for event in events {
             var parts = V2EventParts(event, noValueOnSuccess: false, strippingPrefixLength: 2)
             var text: [UInt8] = []

@@ -134,53 +134,51 @@ final class V2KeysHandler: Sendable {
         _ exchange: Exchange, _ read: V2Request, _ caller: Caller,
         holding reservation: MemoryReservation? = nil
     ) {
-        guard handler.v2.isLong(read) else {
-            let result = handler.v2.get(read.path, recursive: read.recursive, sorted: read.sorted)
-            return respond(exchange, to: read, with: result, caller, holding: reservation)
-        }
-        ReplyWait.forWork(exchange, handler, dispatchers) { address in
-            handler.v2.get(read, for: exchange.remoteAddress, address: address)
-        } then: { [self] reply in
-            switch reply {
-            case .v2(let result, _, _):
-                respond(exchange, to: read, with: result, caller, holding: reservation)
-            case .failed(let error): responses.respond(exchange.client, failure: error)
-            default: responses.respond(exchange.client, failure: .unknownMethod)
-            }
-        }
-    }
-
-    private func respond(
-        _ exchange: Exchange, to read: V2Request, with result: Result<V2Event, V2Error>,
-        _ caller: Caller,
-        holding reservation: MemoryReservation?
-    ) {
         defer { withExtendedLifetime(reservation) {} }
         var client = exchange.client
-        switch result {
-        case .success(var event):
-            guard maySee(event, caller) else { return rejectCredentials(exchange) }
-            event.isExact = exchange.wantsExactBytes
-            if let length = exchange.head.excerptBytes {
-                event.node.cutValues(to: length)
-                // A cache would give the cut values to clients that read the same URL.
-                client.fields.append(("Cache-Control", "no-store"))
-            }
-            if reservation == nil, let bytes = missingBytes(for: event, exchange.memory) {
-                return exchange.withMemory(bytes, .responses) {
-                    self.respondLocally(exchange, read, caller, holding: $0)
-                }
-            }
-            responses.respond(client, event: event, memory: exchange.memory)
-        case .failure(let error): responses.respond(client, error: error)
+        let listing: V2Listing
+        switch handler.v2.find(read) {
+        case .success(let found): listing = found
+        case .failure(let error): return responses.respond(client, error: error)
         }
+        let now = handler.clock.now().wall
+        var event = listing.event(now: now, isShallow: true)
+        guard maySee(event, caller) else { return rejectCredentials(exchange) }
+        event.isExact = exchange.wantsExactBytes
+        let excerptBytes = exchange.head.excerptBytes
+        if let excerptBytes {
+            event.node.value = event.node.value?.prefix(excerptBytes)
+            // A cache would give the cut values to clients that read the same URL.
+            client.fields.append(("Cache-Control", "no-store"))
+        }
+        if reservation == nil, let bytes = missingBytes(for: event, listing, exchange.memory) {
+            return exchange.withMemory(bytes, .responses) {
+                self.respondLocally(exchange, read, caller, holding: $0)
+            }
+        }
+        guard event.node.isDirectory else {
+            return responses.respond(client, event: event, memory: exchange.memory)
+        }
+        let list = V2EventParts(
+            listing, now: now, isExact: event.isExact, valueBytesMax: excerptBytes ?? .max,
+            strippingPrefixLength: V2KeysRequest.keyPrefix.count)
+        responses.respond(
+            client, list: list, storeIndex: event.storeIndex, of: handler.v2State,
+            memory: exchange.memory)
     }
 
-    /// Returns the memory that a response has to wait for; `nil` if it may be sent now.
-    private func missingBytes(for event: V2Event, _ memory: ClientMemory) -> Int? {
+    /// Returns the memory that a response has to wait for; `nil` if it may be sent now. A list
+    /// needs only its buffer, however long it is.
+    private func missingBytes(for event: V2Event, _ listing: V2Listing, _ memory: ClientMemory)
+        -> Int?
+    {
+        var buffer: Int { memory.budget.bufferBytes(for: .responses) }
+        if event.node.isDirectory {
+            return memory.admits(min(listing.bytesMax, buffer), .responses) ? nil : buffer
+        }
         let size = V2ResponseMemory.Size(of: event)
         if memory.admits(size.bytes, .responses) { return nil }
-        return responses.unsent.addedBytes(by: size) + memory.budget.bufferBytes(for: .responses)
+        return responses.unsent.addedBytes(by: size) + buffer
     }
 
     private func write(
@@ -239,14 +237,6 @@ extension Exchange {
 
     /// Whether the client reads keys and values that are not UTF-8, as `ctl export` does.
     fileprivate var wantsExactBytes: Bool { head.headers.contains(name: Self.exactHeader) }
-}
-
-extension V2NodeView {
-    /// Keeps at most `length` bytes of the values of this node and its direct children.
-    fileprivate mutating func cutValues(to length: Int) {
-        value = value?.prefix(length)
-        for index in nodes.indices { nodes[index].value = nodes[index].value?.prefix(length) }
-    }
 }
 
 extension V2Event {

@@ -15,7 +15,8 @@ final class V2ResponseMemory: Sendable {
 
         private(set) var ownBytes = MemoryLayout<V2Event>.stride
         private(set) var sharedBytes = 0
-        /// The size of each large value, with the store index that has written it.
+        /// The size of each large value, with the store index that has written it. A block of a
+        /// list has its address instead.
         fileprivate private(set) var values: [(index: UInt64, bytes: Int)] = []
 
         init(of event: V2Event) {
@@ -23,10 +24,17 @@ final class V2ResponseMemory: Sendable {
             if let previous = event.previous { add(previous) }
         }
 
+        /// The memory of the rest of a list, apart from what it shares with the `present` store.
+        init(of list: V2EventParts, beside present: V2Image) {
+            ownBytes = list.memoryBytes
+            values = list.oldBlocks(beside: present).map { (UInt64($0.address), $0.bytes) }
+            sharedBytes = values.reduce(0) { $0 + $1.bytes }
+        }
+
         var bytes: Int { ownBytes + sharedBytes }
 
         private mutating func add(_ node: V2NodeView) {
-            ownBytes += 48 + node.key.count + node.nodes.count * MemoryLayout<V2NodeView>.stride
+            ownBytes += 48 + node.key.count
             let bytes = node.value?.count ?? 0
             if bytes < Self.sharedBytesMin {
                 ownBytes += bytes
@@ -34,7 +42,6 @@ final class V2ResponseMemory: Sendable {
                 sharedBytes += bytes
                 values.append((node.modifiedIndex, bytes))
             }
-            for child in node.nodes { add(child) }
         }
     }
 

@@ -31,18 +31,41 @@ struct V2Responses: Sendable {
     ) {
         let headers = self.headers(
             client, storeIndex: event.storeIndex, raftIndex: raftIndex, raftTerm: raftTerm)
+        let parts = V2Responses.parts(of: event, noValueOnSuccess: noValueOnSuccess)
         let status = event.isCreation ? 201 : 200
-        let responder = client.responder
-        var parts = V2Responses.parts(of: event, noValueOnSuccess: noValueOnSuccess)
+        guard let body = begin(parts, status: status, headers, client.responder, memory) else {
+            return
+        }
+        body.charge = V2ResponseMemory.Charge(.init(of: event), to: memory, in: unsent)
+        body.write()
+    }
+
+    /// Responds with a directory of `store`, which is encoded as fast as the client reads it.
+    func respond(
+        _ client: ClientResponder, list: V2EventParts, storeIndex: UInt64, of store: V2State,
+        memory: ClientMemory
+    ) {
+        let headers = self.headers(
+            client, storeIndex: storeIndex, raftIndex: status.committed.rawValue,
+            raftTerm: status.term.rawValue)
+        guard let body = begin(list, status: 200, headers, client.responder, memory) else { return }
+        body.countMemory(beside: store, in: unsent)
+        body.write()
+    }
+
+    /// Sends the head and the first part. Returns the rest; `nil` if there is none to write.
+    private func begin(
+        _ parts: consuming V2EventParts, status: Int, _ headers: HTTPHeaders,
+        _ responder: any HTTPResponder, _ memory: ClientMemory
+    ) -> V2LongBody? {
         let first = ByteBuffer(bytes: parts.next(for: memory))
         if parts.isFinished {
-            return responder.respond(status: status, headers: headers, body: first)
+            responder.respond(status: status, headers: headers, body: first)
+            return nil
         }
         responder.startFinite(status: status, headers: headers)
         responder.write(first)
-        guard responder.isOpen else { return }
-        let charge = V2ResponseMemory.Charge(.init(of: event), to: memory, in: unsent)
-        V2LongBody(parts, responder, memory, charge).write()
+        return responder.isOpen ? V2LongBody(parts, responder, memory) : nil
     }
 
     /// Responds with the result of a local read, and the current commit index and term.
@@ -103,25 +126,45 @@ struct V2Responses: Sendable {
 /// Writes the rest of a long response as fast as the client reads it. Confined to the event loop of
 /// the responder, which retains it until the response ends.
 private final class V2LongBody {
+    private static let countPause = TimeAmount.milliseconds(100)
+
     private var parts: V2EventParts
     private let responder: any HTTPResponder
     private let memory: ClientMemory
-    private let charge: V2ResponseMemory.Charge
+    var charge: V2ResponseMemory.Charge?
+    /// The store index and the number of written parts when the memory of a list was last counted.
+    private var counted: (index: UInt64, parts: Int)?
+    private var writtenParts = 0
 
-    init(
-        _ parts: V2EventParts, _ responder: any HTTPResponder, _ memory: ClientMemory,
-        _ charge: V2ResponseMemory.Charge
-    ) {
+    init(_ parts: V2EventParts, _ responder: any HTTPResponder, _ memory: ClientMemory) {
         self.memory = memory
-        self.charge = charge
         self.parts = parts
         self.responder = responder
         responder.onWritable = { self.write() }
     }
 
+    /// Counts what a list keeps beyond the store, now and until it is written. That is nothing at
+    /// first, and grows when clients overwrite or delete the nodes that it has still to send.
+    func countMemory(beside store: V2State, in unsent: V2ResponseMemory) {
+        guard responder.isOpen, !parts.isFinished else { return }
+        let start = NIODeadline.now()
+        let state = (index: store.currentIndex, parts: writtenParts)
+        if counted.map({ $0 != state }) ?? true {
+            counted = state
+            let size = V2ResponseMemory.Size(of: parts, beside: store.image)
+            charge = V2ResponseMemory.Charge(size, to: memory, in: unsent)
+        }
+        // After many changes, counting takes at most a hundredth of the event loop's time.
+        let pause = max(Self.countPause, (NIODeadline.now() - start) * 100)
+        responder.eventLoop.assumeIsolated().scheduleTask(in: pause) { [weak self] in
+            self?.countMemory(beside: store, in: unsent)
+        }
+    }
+
     func write() {
         while !parts.isFinished, responder.isWritable {
             responder.write(ByteBuffer(bytes: parts.next(for: memory)))
+            writtenParts += 1
         }
         if parts.isFinished { responder.finish() }
     }

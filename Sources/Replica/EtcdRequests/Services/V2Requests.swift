@@ -19,15 +19,13 @@ package final class V2Requests: Sendable {
     private let proposer: Proposer
     private let apply: any Port<ApplyInput>
     private let peers: any PeerConnectivity
-    private let longReads: BoundedExecutor
     /// Until when other members may still be reading the last `content` entry.
     private let contentEnd = Locked(Instant(nanoseconds: 0))
 
     init(
         _ replica: Replica, proposer: Proposer, apply: any Port<ApplyInput>,
-        peers: any PeerConnectivity, longReads: BoundedExecutor
+        peers: any PeerConnectivity
     ) {
-        self.longReads = longReads
         self.replica = replica
         self.proposer = proposer
         self.apply = apply
@@ -42,23 +40,9 @@ package final class V2Requests: Sendable {
         v2State.get(path, recursive: recursive, sorted: sorted, now: replica.clock.now().wall)
     }
 
-    /// Returns whether a read may list so many nodes that it would delay an event loop by
-    /// milliseconds.
-    package func isLong(_ read: V2Request) -> Bool {
-        v2State.count(at: read.path, recursive: read.recursive) > 10_000
-    }
-
-    /// Like `get`, on another thread. The reply is `.v2` or `.failed`.
-    ///
-    /// - Parameter client: its address, so that it cannot crowd out other clients.
-    package func get(_ read: V2Request, for client: String, address: ReplyAddress) {
-        let isQueued = longReads.submit(for: client) { [self] in
-            let result = get(read.path, recursive: read.recursive, sorted: read.sorted)
-            let status = replica.status
-            address.deliver(
-                .v2(result, raftIndex: status.committed.rawValue, raftTerm: status.term.rawValue))
-        }
-        if !isQueued { address.deliver(.failed(.tooManyRequests)) }
+    /// Like `get`, for a response that is encoded while it is sent.
+    package func find(_ read: V2Request) -> Result<V2Listing, V2Error> {
+        v2State.find(read.path, recursive: read.recursive)
     }
 
     /// Why v2 writes are rejected; `nil` if they are not.
