@@ -142,6 +142,13 @@ groups:
           summary: "the keys of {{ $labels.member }} differ from those of other members"
           action: "This data inconsistency is not repaired automatically. Run etcd-swift diagnose."
 
+      - alert: EtcdDatabaseReplaced
+        expr: etcd_swift_kept_databases{job=~".*etcd.*"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "a snapshot of other data has replaced the database of {{ $labels.instance }}"
+          action: "Check that the cluster has your keys. The member's log names the database that it keeps."
+
       - alert: EtcdMemberRepaired
         expr: time() - (etcd_swift_repair_last_timestamp_seconds{job=~".*etcd.*"} > 0) < 86400
         labels: {severity: warning}

@@ -216,6 +216,20 @@ tests:
               action: Correct the error in the member's log; see troubleshooting.md#archiving-failed.
       - {eval_time: 11m, alertname: EtcdArchiveLags}
 
+  - name: a snapshot of other data replaces a database
+    interval: 1m
+    input_series:
+      - {series: 'etcd_swift_kept_databases{job="etcd", instance="a"}', values: "0x9 1x9"}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: EtcdDatabaseReplaced}
+      - eval_time: 12m
+        alertname: EtcdDatabaseReplaced
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: a}
+            exp_annotations:
+              summary: a snapshot of other data has replaced the database of a
+              action: Check that the cluster has your keys. The member's log names the database that it keeps.
+
   - name: a repair begins and does not finish
     interval: 1m
     input_series:

@@ -25,6 +25,52 @@ extension V2Image {
     }
 }
 
+/// How the clients' keys and users in a saved store relate to those of an earlier image.
+package struct V2Succession: Sendable {
+    /// The saved store without the clients' keys and users, and without its history.
+    package private(set) var rest: V2Image
+    /// Whether the saved store has any keys or users.
+    package private(set) var hasKeys = false
+    /// Whether it has a file of the earlier image that has not been set anew.
+    package private(set) var sharesFile = false
+    /// Whether it has any path of the earlier image.
+    package private(set) var sharesPath = false
+    /// The store index of a change that it has and the earlier image lacks, although that image has
+    /// reached the index.
+    package private(set) var difference: UInt64?
+
+    /// Reads `saved` without building its tree, for which there may be no memory.
+    package init(of saved: Bytes, after earlier: V2Image) throws(V2FormatError) {
+        var (sharesFile, sharesPath) = (false, false)
+        var difference: UInt64?
+        var reader = SavedStoreReader(json: TypedJSONReader(saved, more: nil))
+        reader.divert = { node in
+            // A saved store has replaced the bytes that are not UTF-8.
+            guard node.path.withBuffer({ $0.allSatisfy { $0 < 0x80 } }) else { return }
+            let old = earlier.root.parent(of: node.path)?.child(node.name)
+            if old != nil { sharesPath = true }
+            guard node.createdIndex <= earlier.currentIndex else { return }
+            let isUnchanged = !node.isDirectory && node.modifiedIndex <= earlier.currentIndex
+            if old?.createdIndex != node.createdIndex
+                || isUnchanged && old?.totals.checksum != node.totals.checksum
+            {
+                difference = node.createdIndex
+            } else if !node.isDirectory {
+                sharesFile = true
+            }
+        }
+        try reader.read()
+        guard let root = reader.root, root.isDirectory else { throw reader.json.error("no root") }
+        rest = V2Image(
+            root: root, history: V2History(), currentIndex: reader.currentIndex,
+            statistics: reader.statistics)
+        self.sharesFile = sharesFile
+        self.sharesPath = sharesPath
+        self.difference = difference
+        hasKeys = reader.hasDiverted
+    }
+}
+
 /// Builds the store while parsing the text, because a `JSONValue` would need many times the memory
 /// of the store. Skips unknown members; missing ones keep their zero values, as in Go.
 private struct SavedStoreReader {
@@ -37,12 +83,15 @@ private struct SavedStoreReader {
     var currentIndex: UInt64 = 0
     var statistics = V2Statistics()
     var history = V2History()
+    /// If set, it receives the clients' keys and users instead of the tree, without their children.
+    var divert: ((V2Node) -> Void)?
+    var hasDiverted = false
 
     mutating func read() throws(V2FormatError) {
         try object { (reader, name) throws(V2FormatError) in
             switch name {
             case "Root": reader.root = try reader.node(at: Bytes("/"), depth: 0)
-            case "WatcherHub": try reader.watcherHub()
+            case "WatcherHub" where reader.divert == nil: try reader.watcherHub()
             case "CurrentIndex": reader.currentIndex = try reader.index()
             case "Stats": try reader.counters()
             default: try reader.json.skipValue()
@@ -125,6 +174,11 @@ private struct SavedStoreReader {
             }
             guard isName else { throw json.error("no name of a node") }
             let child = try node(at: parent.appending(V2Name(name)).bytes, depth: depth + 1)
+            if let divert, depth > 0, path.prefix(2) != Bytes("/0") {
+                hasDiverted = true
+                divert(child)
+                continue
+            }
             // Names that are not valid UTF-8 may have become equal; as in Go, the last one is kept.
             directory.put(child, at: child.path)
         }

@@ -1,6 +1,7 @@
 //  A run of one seed: faults during client requests, then recovery, and the final checks.
 
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdReplica
@@ -435,6 +436,13 @@ package struct Simulation {
         for member in participants {
             try cluster.checkers.oracle.checkState(
                 of: member.process!, member: member.number, "at the end")
+            // These runs have one lineage, so only a lack of proof may keep a database.
+            let kept = KeptDatabases(beside: SimulatedMember.directory.snapshots, in: member.disk)
+            if plan.hasOneLineage, plan.corruption == nil,
+                let reason = kept.all.map(\.reason).first(where: { !$0.contains("no trace") })
+            {
+                throw Violation(description: "m\(member.number) has kept its database: \(reason)")
+            }
         }
         try compareDatabases()
         let epoch = WallTime(unixNanoseconds: SimulatedClock.epoch)

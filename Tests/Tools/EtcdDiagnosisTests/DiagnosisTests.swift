@@ -356,6 +356,9 @@ private let faults: [Fault] = [
         $0.setMetrics(
             0, "etcd_swift_other_history{member=\"m9\",holds=\"300 keys at revision 301\"} 1")
     },
+    Fault("database-replaced", .problem, "is above 0") {
+        $0.setMetrics(0, "etcd_swift_kept_databases 1")
+    },
     Fault("repaired", .warning, "less than a day ago") {
         $0.setMetrics(0, "etcd_swift_repair_last_timestamp_seconds \($0.now - 60)")
     },

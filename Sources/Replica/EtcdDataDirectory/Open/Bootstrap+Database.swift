@@ -4,7 +4,10 @@
 import EtcdBackend
 import EtcdMVCC
 package import EtcdMembership
+import EtcdProto
+import EtcdReplica
 package import EtcdStateMachine
+import EtcdWAL
 package import Raft
 package import RuntimeCore
 
@@ -44,9 +47,7 @@ extension Bootstrap {
                     // The member stopped after it had stored a received snapshot, but before it
                     // installed it.
                     willReplace(applied)
-                    try (try? SavedV2Keys.load(from: backend))?.keep(
-                        in: received, replacing: backend)
-                    backend.close()
+                    try prepareReplacement(of: backend, by: received, snapshot, directory)
                     try fileSystem.rename(received, to: directory.database)
                     try fileSystem.syncDirectory(directory.snapshots)
                     backend = try open(directory, fileSystem, settings)
@@ -90,6 +91,28 @@ extension Bootstrap {
                 situation: Situation(lockIn: error),
                 corruption: StorageCorruption(found: error), adviceTopic: AdviceTopic(of: error))
         }
+    }
+
+    /// Closes a database that the `received` one is to replace, and keeps what only it may have.
+    private static func prepareReplacement(
+        of backend: Backend, by received: String, _ snapshot: SnapshotMetadata,
+        _ directory: DataDirectory
+    ) throws {
+        let v2Keys = try? SavedV2Keys.load(from: backend)
+        try v2Keys?.keep(in: received, replacing: backend)
+        let record = WALSnapshot(
+            index: snapshot.index, term: snapshot.term, confState: snapshot.confState)
+        let file = try? Snapshotter(fileSystem: backend.fileSystem, directory: directory.snapshots)
+            .loadNewest(matching: [record])
+        let isComparable = v2Keys.map { $0.status.isCurrent && $0.status.index <= snapshot.index }
+        let continuity = try Continuity(
+            ofDatabase: received, saved: file?.data ?? .empty, after: backend,
+            v2Keys: isComparable == true ? v2Keys?.image : nil)
+        let isIntact = backend.views.corruption == nil
+        backend.close()
+        let kept = KeptDatabases(beside: directory.snapshots, in: backend.fileSystem)
+        guard isIntact, let reason = kept.reasonToKeep(after: continuity) else { return }
+        try kept.keep(before: received, reason: reason)
     }
 
     private static func open(

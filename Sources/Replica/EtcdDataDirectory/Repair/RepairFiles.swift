@@ -87,6 +87,7 @@ package struct RepairFiles: Sendable {
 
     /// Completes an interrupted step. Call it at every startup, before any other file is read.
     package func resume() throws(FileError) {
+        try KeptDatabases(beside: directory.snapshots, in: files).undoInterruptedMove()
         // Write the record back, so that a corruption that has ended does not apply to new files.
         guard try readRecord().phase == .emptying else { return try update { _ in } }
         try move(from: directory.wal, as: "wal") { _ in true }

@@ -242,6 +242,7 @@ extension ApplyRole {
             snapshot.metadata.index, in: settings.snapshotDirectory)
         do {
             try keepV2Keys(in: received)
+            try keepDatabaseIfNeeded(before: snapshot, received)
             try v3.restore(from: received, metadata: snapshot.metadata)
         } catch {
             fail(
@@ -295,6 +296,44 @@ extension ApplyRole {
                     "current-applied-index": "\(replaced.applied)",
                     "incoming-leader-snapshot-index": "\(snapshot.metadata.index)",
                     "incoming-leader-snapshot-term": "\(snapshot.metadata.term)",
+                ])
+        }
+    }
+
+    // MARK: Kept databases
+
+    private var keptDatabases: KeptDatabases {
+        KeptDatabases(beside: settings.snapshotDirectory, in: v3.backend.fileSystem)
+    }
+
+    /// Moves the database aside, unless the snapshot has developed from this member's state.
+    private mutating func keepDatabaseIfNeeded(before snapshot: Snapshot, _ received: String) throws
+    {
+        let continuity = try Continuity(
+            ofDatabase: received, saved: snapshot.data, after: v3.backend,
+            v2Keys: v2State.isCurrent && !isReplayingV2Keys ? v2State.image : nil)
+        // A corrupted database explains any difference.
+        guard v3.backend.views.corruption == nil,
+            let reason = keptDatabases.reasonToKeep(after: continuity)
+        else { return }
+        if !v3.holdsCommits {
+            try saveV2Keys()
+            try v3.commit()
+        }
+        try keptDatabases.keep(before: received, reason: reason)
+        reportKeptDatabases()
+    }
+
+    /// Logs and counts the kept databases. Call it at startup, too.
+    func reportKeptDatabases() {
+        let all = keptDatabases.all
+        metrics.keptDatabases.store(all.count, ordering: .sequentiallyConsistent)
+        for kept in all {
+            logger.error(
+                "a snapshot of other data has replaced this member's database, which is kept",
+                metadata: [
+                    "path": "\(kept.path)", "reason": "\(kept.reason)",
+                    "see": "repair.md#a-snapshot-of-other-data",
                 ])
         }
     }

@@ -175,6 +175,7 @@ package struct ApplyRole: Role {
         nextCheck = now.monotonic
         v3.set(start.confState)
         restoreV2Keys()
+        reportKeptDatabases()
         v3.measureMemory(beside: v2State)
         status.publish(applied: start.index)
     }

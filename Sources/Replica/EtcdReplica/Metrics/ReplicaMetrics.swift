@@ -17,6 +17,7 @@ package final class ReplicaMetrics: Sendable {
     /// The number of rejected learner promotions, by the text of the error.
     private let rejectedPromotions = Locked<[String: UInt64]>([:])
     let snapshotsBeingApplied = Atomic<Int>(0)
+    let keptDatabases = Atomic<Int>(0)
     package let walWrite = Histogram(first: 0.001, count: 14)
     package let walSync = Histogram(first: 0.001, count: 14)
     package let walWriteBytes = Counter()
@@ -86,6 +87,10 @@ package final class ReplicaMetrics: Sendable {
             "etcd_server_snapshot_apply_in_progress_total",
             "1 if the server is applying the incoming snapshot. 0 if none.",
             Double(snapshotsBeingApplied.load(ordering: .sequentiallyConsistent)))
+        text.gauge(
+            "etcd_swift_kept_databases",
+            "The databases of this member that a snapshot of other data has replaced.",
+            Double(keptDatabases.load(ordering: .sequentiallyConsistent)))
         writePromotions(into: &text)
         write(status.followerLags, into: &text)
         text.family(

@@ -79,6 +79,13 @@ extension Diagnosis {
                     evidence: "etcd_swift_repair_pending is 1",
                     next: .log(matching: "repair", member: member.title))
             }
+            if let count = metrics["etcd_swift_kept_databases"], count > 0 {
+                return Finding(
+                    .problem, "database-replaced",
+                    "a snapshot of other data has replaced the database of \(member.title)",
+                    evidence: "etcd_swift_kept_databases is above 0",
+                    next: .log(matching: "snapshot of other data", member: member.title))
+            }
             guard let time = metrics["etcd_swift_repair_last_timestamp_seconds"], time > 0,
                 Double(measured.now) - time < 86_400
             else { return nil }
