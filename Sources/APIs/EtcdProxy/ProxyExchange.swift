@@ -30,6 +30,8 @@ final class ProxyExchange: HTTPClientStreamDelegate {
     private let responder: any HTTPResponder
     private let endpoints: [ProxyDirector.Endpoint]
     private var next = 0
+    /// How often the request was sent to the endpoints that have failed.
+    private var timesSent = 0
     private var relay: (any HTTPClientRelay)?
     private var response = Response.none
     private var holdsSlot = false
@@ -66,7 +68,13 @@ final class ProxyExchange: HTTPClientStreamDelegate {
         tryNext()
     }
 
+    private var isWrite: Bool { head.method != "GET" && head.method != "HEAD" }
+
     private func tryNext() {
+        // A second POST would create a second key.
+        if isWrite, timesSent > 0, head.method == "POST" || next == endpoints.count {
+            return reportUnknownResult()
+        }
         guard next < endpoints.count else {
             proxy.metrics.dropped(head.method, .failedGettingResponse)
             reject(status: 502, "unable to get response from \(endpoints.count) endpoint(s)")
@@ -77,6 +85,11 @@ final class ProxyExchange: HTTPClientStreamDelegate {
                 method: head.method, origin: endpoints[next].origin, target: head.target,
                 headers: fields, body: body), on: responder.eventLoop,
             limits: proxy.settings.limits, delegate: self)
+    }
+
+    private func reportUnknownResult() {
+        proxy.metrics.dropped(head.method, .failedGettingResponse)
+        reject(status: 502, "an endpoint has not responded; the write may have been applied")
     }
 
     /// Stops counting this exchange against the limit of concurrent ones.
@@ -109,12 +122,17 @@ final class ProxyExchange: HTTPClientStreamDelegate {
 
     func started(status: Int, headers: HTTPHeaders) {
         if status >= 500, headers.contains(name: HTTPHeaders.refusedField),
-            next + 1 < endpoints.count
+            next + 1 < endpoints.count, relay?.timesSent == 1
         {
             relay?.cancel()
             proxy.director.failed(endpoints[next])
             next += 1
             return tryNext()
+        }
+        // The first attempt may be the reason why a comparison fails now, or a key is missing.
+        if isWrite, status >= 300, timesSent + (relay?.timesSent ?? 0) > 1 {
+            relay.take()?.cancel()
+            return reportUnknownResult()
         }
         let seconds = Double((NIODeadline.now() - startTime).nanoseconds) / 1e9
         proxy.metrics.handled(head.method, status: status, seconds: seconds)
@@ -144,7 +162,7 @@ final class ProxyExchange: HTTPClientStreamDelegate {
     }
 
     func ended(_ error: HTTPClientError?) {
-        relay = nil
+        timesSent += relay.take()?.timesSent ?? 0
         switch response {
         case .none: failed(error)
         case .collecting(let status, let headers, let body):
@@ -161,7 +179,7 @@ final class ProxyExchange: HTTPClientStreamDelegate {
     }
 
     /// Handles an endpoint that has sent no response: forwards the request to the next endpoint. As
-    /// in etcd's proxy, that happens even if the failed endpoint may have executed the request.
+    /// in etcd's proxy, a PUT or DELETE is repeated even if that endpoint may have executed it.
     private func failed(_ error: HTTPClientError?) {
         let endpoint = endpoints[next]
         proxy.metrics.dropped(head.method, .failedSending)

@@ -26,11 +26,11 @@ struct ResponseSizeTests {
     }
 
     private static let methods: [MethodDescriptor] = [
-        .unary("test.Sizes", "Whole", gateway: "/v3/whole") {
+        .unary("test.Sizes", "Range", gateway: "/v3/whole") {
             (_: PutRequest, call: ServerCall<WatchResponse>) in
             call.respond(ResponseSizeTests.long)
         },
-        .unary("test.Sizes", "Parts", gateway: "/v3/parts") {
+        .unary("test.Sizes", "Status", gateway: "/v3/parts") {
             (_: PutRequest, call: ServerCall<WatchResponse>) in
             call.send(size: Limits.maxResponseBytes + 1) { _ in
                 Issue.record("an oversized message was encoded")
@@ -51,11 +51,11 @@ struct ResponseSizeTests {
         let client = try GRPCTestClient(Self.methods)
         let whole = Self.rejection(Self.long.measure())
         #expect(
-            try client.call("/test.Sizes/Whole", [])
+            try client.call("/test.Sizes/Range", [])
                 == ["\(Self.head), grpc-status: 8, grpc-message: \(whole) end"])
         let parts = Self.rejection(2_147_483_648)
         #expect(
-            try client.call("/test.Sizes/Parts", [], stream: 3)
+            try client.call("/test.Sizes/Status", [], stream: 3)
                 == ["\(Self.head), grpc-status: 8, grpc-message: \(parts) end"])
         #expect(
             try client.call("/test.Sizes/Second", [], stream: 5)
@@ -81,6 +81,20 @@ struct ResponseSizeTests {
             second.body == "{\"result\":{\"watch_id\":\"7\"}}\n"
                 + "{\"error\":\(GatewayFixture.error(8, text))}\n")
         #expect(second.isFinished)
+    }
+
+    @Test("the oversized response of a write is reported as an unknown result")
+    func write() throws {
+        let put = MethodDescriptor.unary("test.Sizes", "Put", gateway: "/v3/put") {
+            (_: PutRequest, call: ServerCall<WatchResponse>) in call.respond(Self.long)
+        }
+        let text =
+            "the write may have been applied, but its response is too large "
+            + "(\(Self.long.measure()) vs. 2147483647); check before you retry"
+        #expect(
+            try GRPCTestClient([put]).call("/test.Sizes/Put", [])
+                == ["\(Self.head), grpc-status: 2, grpc-message: \(text) end"])
+        #expect(try GatewayFixture([put]).post("/v3/put", "{}").status == 500)
     }
 
     @Test("a response of the maximum size is sent")

@@ -36,7 +36,7 @@ package struct MethodDescriptor: Sendable {
     package let gatewayPaths: [String]
     /// Whether learners serve it.
     package var isForLearners = false
-    /// Whether it may change data. Used by the audit log only.
+    /// Whether it may change data.
     let isWrite: Bool
     /// Whether its responses depend on the member's keys or leases. A keep-alive does not, because
     /// the leader answers it.

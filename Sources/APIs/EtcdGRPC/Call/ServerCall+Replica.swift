@@ -1,5 +1,7 @@
 //  Calls that wait for the replica: for the reply to a request, or until a read is linearizable.
 
+import EtcdClient
+import EtcdNet
 import EtcdProto
 import EtcdReplica
 import EtcdRequestDispatch
@@ -148,6 +150,8 @@ extension ServerCall {
         pendingReply = nil
         if pending.id != nil { trace?.applied() }
         switch reply {
+        case .v3(.failure(.responseTooLarge(let bytesMax))):
+            fail(GRPCStatus(ServerError.responseTooLarge(bytesMax: bytesMax)).asLostResponse)
         case .failed(let error), .v3(.failure(let error)): fail(error)
         default: pending.body(reply)
         }

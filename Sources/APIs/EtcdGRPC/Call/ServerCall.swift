@@ -2,6 +2,7 @@
 //  once, whether the service, the client or a timeout does it.
 
 import EtcdAuth
+import EtcdClient
 import EtcdHTTPServer
 package import EtcdNet
 package import EtcdProto
@@ -140,7 +141,9 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
             if let audit, endpoint.method.kind == .serverStreaming { audit.note(.ok) }
         } catch {
             if endpoint.method.isStreaming { endpoint.counters.messageUnsent() }
-            interrupt(error)
+            let isWrite =
+                endpoint.method.isWrite && !endpoint.method.isStreaming && !changesNothing
+            interrupt(isWrite && error.code == .resourceExhausted ? error.asLostResponse : error)
         }
     }
 

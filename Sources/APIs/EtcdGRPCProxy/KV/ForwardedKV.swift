@@ -126,7 +126,10 @@ final class ForwardedKV: Sendable {
         let begun = latest.load(ordering: .sequentiallyConsistent)
         send(request, for: call) { response in
             let revision = response.revision
-            if self.isOrdered, revision < begun, let current = request.linearizable {
+            // A write must not be sent twice.
+            if self.isOrdered, revision < begun, KeySpan.written(by: request).isEmpty,
+                let current = request.linearizable
+            {
                 return self.perform(current, for: call, then: body)
             }
             self.latest.max(revision, ordering: .sequentiallyConsistent)

@@ -168,6 +168,12 @@ package final class ClusterCall: GRPCClientCallDelegate {
         if isOver { return }
         if status.code == .ok { return succeed() }
         response = nil
+        if !method.isRepeatable,
+            call.hasRejectedResponse
+                || status.concernsResponse(toRequestOf: requests.first?.encodedSize ?? 0)
+        {
+            return abort(status.asLostResponse)
+        }
         let hasNewCredentials =
             options.token == nil && channel.login.recovers(from: status.message, token: token)
         guard !hasDelivered, repetitions < Self.repetitionsMax,

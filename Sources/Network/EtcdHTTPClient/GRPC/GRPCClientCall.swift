@@ -64,6 +64,8 @@ package final class GRPCClientCall {
     /// False if the server cannot have acted on the call: no request has left this process, or the
     /// server has refused the stream (RFC 9113, 8.7).
     package private(set) var mayHaveEffect = false
+    /// Whether the call has ended because a response was longer than this client accepts.
+    package private(set) var hasRejectedResponse = false
 
     // MARK: Sending
 
@@ -150,6 +152,7 @@ package final class GRPCClientCall {
                 }
                 hasReserved = false
             case .tooLarge(let size):
+                hasRejectedResponse = true
                 abort(
                     GRPCStatus(
                         .resourceExhausted,

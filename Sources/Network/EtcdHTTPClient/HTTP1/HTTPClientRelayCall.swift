@@ -14,6 +14,7 @@ final class HTTPClientRelayCall: HTTPClientExchange, HTTPClientRelay {
     /// Receives the response; `nil` after `ended` or `cancel`.
     private var delegate: (any HTTPClientStreamDelegate)?
     private var connection: HTTPClientConnection?
+    private(set) var timesSent = 0
     private var isReused = false
     private var isPaused = false
     private var hasHead = false
@@ -87,6 +88,7 @@ final class HTTPClientRelayCall: HTTPClientExchange, HTTPClientRelay {
 
     private func send(on connection: HTTPClientConnection) {
         self.connection = connection
+        timesSent += 1
         connection.onIdle = keepsConnection ? { [pool] in pool.keep($0) } : nil
         setTimeout(limits.write)
         let written = pool.loop.makePromise(of: Void.self)

@@ -92,6 +92,8 @@ package protocol HTTPClientStream: AnyObject {
 
 /// A running exchange whose response can be paused. Use on its event loop only.
 package protocol HTTPClientRelay: HTTPClientStream {
+    /// How often the request was sent, and so may have been executed.
+    var timesSent: Int { get }
     /// Stops reading until `resume`. Data that has already been read is still delivered.
     func pause()
     func resume()

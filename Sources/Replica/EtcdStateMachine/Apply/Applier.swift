@@ -166,9 +166,9 @@ package struct Applier {
             if let address { replies.add(address, .v3(result)) }
             if case .downgradeInfoSet = request.kind { return .downgrade }
             return .none
-        case .outgrewQuota:
-            note(request, .databaseSpaceExceeded)
-            if let address { replies.add(address, .v3(.failure(.databaseSpaceExceeded))) }
+        case .outgrewQuota(let result):
+            note(request, nil)
+            if let address { replies.add(address, .v3(result)) }
             return .outgrewQuota
         case .afterCompaction(let response):
             note(request, nil)

@@ -1,6 +1,5 @@
 //  Applies one committed v3 request at a time, and creates the response. The result is the same on
-//  every member, errors included. Only quota errors may differ, because the sizes of the databases
-//  do.
+//  every member, errors included.
 
 import EtcdAuth
 import EtcdBackend
@@ -19,7 +18,7 @@ struct V3Applier {
         case afterCompaction(CompactionResponse)
         /// The request was executed, but the database has outgrown its quota. This member must
         /// raise the NOSPACE alarm.
-        case outgrewQuota
+        case outgrewQuota(Result<V3Result, ServerError>)
         /// The request is unknown or the state is corrupted. The member must stop, or its data
         /// would differ from that of the other members.
         case failed(String)
@@ -79,8 +78,8 @@ struct V3Applier {
     }
 
     /// Executes a request for keys or leases, unless an alarm forbids it. A request that exceeds
-    /// this member's quota still takes effect, so that all members keep the same state. But this
-    /// member responds with an error, and raises the NOSPACE alarm.
+    /// this member's quota still takes effect, so that all members keep the same state. This member
+    /// then raises the NOSPACE alarm. Unlike etcd, it reports no error for that request.
     ///
     /// - Parameter cost: the bytes that the request adds. The quota does not apply if it adds none.
     private func perform(cost: Int = 0, _ body: () throws -> V3Result) -> Response {
@@ -93,7 +92,7 @@ struct V3Applier {
         defer { v3State.publishEvents() }
         do {
             let result = try body()
-            return fits ? .now(.success(result)) : .outgrewQuota
+            return fits ? .now(.success(result)) : .outgrewQuota(.success(result))
         } catch {
             return response(to: error, fits: fits)
         }
@@ -102,7 +101,8 @@ struct V3Applier {
     private func response(to error: any Error, fits: Bool) -> Response {
         switch error {
         case MVCCError.corrupt, MVCCError.unavailable: .failed("\(error)")
-        case MVCCError.responseTooLarge where !fits: .outgrewQuota
+        case MVCCError.responseTooLarge(let bytesMax) where !fits:
+            .outgrewQuota(.failure(.responseTooLarge(bytesMax: bytesMax)))
         case let error as MVCCError: .now(.failure(ServerError(error)))
         case let error as LeaseError: .now(.failure(ServerError(error)))
         default: .failed("\(error)")

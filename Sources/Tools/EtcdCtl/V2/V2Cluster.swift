@@ -48,8 +48,17 @@ struct V2Failure: Error, Sendable {
     var errors: [String] = []
     /// Whether no endpoint could be reached.
     var isConnectionError = false
+    /// Whether a member may have executed the request nevertheless.
+    var mayHaveEffect = false
 
     static let deadline = V2Failure(message: "context deadline exceeded")
+
+    /// This failure, as it is reported for a write that `mayHaveEffect`.
+    var withUnknownResult: V2Failure {
+        V2Failure(
+            message: "\(message); the write may have been applied",
+            isConnectionError: isConnectionError, mayHaveEffect: true)
+    }
 
     /// Returns this failure in the form that the commands for keys print.
     func error(exitCode: Int32 = V2CommandError.serverError) -> V2CommandError {
@@ -63,6 +72,8 @@ struct V2Failure: Error, Sendable {
 /// A client of the v2 API that fails over from one endpoint to the next.
 actor V2Cluster {
     private static let redirectsMax = 10
+    /// Words in the causes of those server errors that leave the result of a write open.
+    private static let openCauses = ["timed out", "no space", "stopped", "cancel"]
     private static let longWait = TimeAmount.hours(24 * 365)
 
     private(set) var endpoints: [String]
@@ -169,25 +180,34 @@ actor V2Cluster {
     // MARK: Requests
 
     /// Tries the endpoints in turn, and returns the first response that is not a server error.
+    ///
+    /// After an attempt that may have applied a write, only a success is returned: that attempt may
+    /// be the reason why the next one is rejected. A POST is then not repeated at all.
     func send(_ request: V2HTTPRequest) async throws(V2Failure) -> HTTPClientResponse {
         var errors: [String] = []
         var isConnectionError = true
+        var unknown: V2Failure?
         for offset in endpoints.indices {
             let place = (position + offset) % endpoints.count
             do throws(V2Failure) {
                 let response = try await send(request, to: endpoints[place])
                 position = place
-                return response
+                if unknown == nil || response.status < 300 { return response }
+                break
             } catch {
                 if error.message == V2Failure.deadline.message { throw error }
+                if error.mayHaveEffect, request.method != "GET" {
+                    unknown = error.withUnknownResult
+                }
                 errors.append(error.message + missingPortHint(for: endpoints[place]))
                 isConnectionError = isConnectionError && error.isConnectionError
-                if request.isOneShot {
+                if request.isOneShot || unknown != nil && request.method == "POST" {
                     position = (place + 1) % endpoints.count
-                    throw error
+                    throw unknown ?? error
                 }
             }
         }
+        if let unknown { throw unknown }
         let list = errors.enumerated().map { "; error #\($0): \($1)\n" }.joined()
         throw V2Failure(
             message: "client: etcd cluster is unavailable or misconfigured\(list)",
@@ -244,14 +264,21 @@ actor V2Cluster {
                 message.origin = origin
                 message.target = path == location.endIndex ? "/" : String(location[path...])
             case 500, 503:
-                if showsCauses, let cause = response.json?["cause"]?.text {
-                    throw V2Failure(message: "\(endpoint): \(cause)")
+                let cause = response.json?["cause"]?.text
+                let isRejection =
+                    response.status == 503
+                    || cause.map { text in !Self.openCauses.contains { text.contains($0) } } == true
+                if showsCauses, let cause {
+                    throw V2Failure(message: "\(endpoint): \(cause)", mayHaveEffect: !isRejection)
                 }
-                throw V2Failure(message: "client: etcd member \(endpoint) has no leader")
+                throw V2Failure(
+                    message: "client: etcd member \(endpoint) has no leader",
+                    mayHaveEffect: !isRejection)
             case 500..<600:
                 let reason = HTTPResponseStatus(statusCode: response.status).reasonPhrase
                 throw V2Failure(
-                    message: "client: etcd member \(endpoint) returns server error [\(reason)]")
+                    message: "client: etcd member \(endpoint) returns server error [\(reason)]",
+                    mayHaveEffect: true)
             default: return response
             }
         }
@@ -289,7 +316,7 @@ actor V2Cluster {
         }
         var message = HTTPClientRequest(
             method: request.method, origin: endpoint, target: target, headers: headers,
-            body: ByteBuffer(string: body), isRepeatable: request.isOneShot ? false : nil)
+            body: ByteBuffer(string: body), isRepeatable: request.method == "GET")
         message.proxy =
             (try? DiscoveryURL(endpoint + "/v2")).flatMap {
                 try? HTTPProxyChoice.proxy(for: $0, setting: "", environment: environment)
@@ -317,7 +344,7 @@ actor V2Cluster {
                 guard isHeaderLimited else { throw .deadline }
                 throw V2Failure(
                     message: "client: endpoint \(endpoint) exceeded header timeout",
-                    isConnectionError: false)
+                    mayHaveEffect: true)
             }
             // Converts the text to the wording of Go's network errors.
             let text = error.description.replacing("dial ", with: "dial tcp ", maxReplacements: 1)
@@ -325,7 +352,8 @@ actor V2Cluster {
             throw V2Failure(
                 message: isConnect
                     ? text.replacing(": connection", with: ": connect: connection") : text,
-                isConnectionError: isConnect || error.kind == .closed)
+                isConnectionError: isConnect || error.kind == .closed,
+                mayHaveEffect: !isConnect && error.kind != .badAddress)
         } catch {
             throw V2Failure(message: "\(error)")
         }

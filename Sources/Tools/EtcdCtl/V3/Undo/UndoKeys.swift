@@ -195,7 +195,9 @@ struct V3UndoKeys: UndoKeys {
                 } else if isTooLarge, batch.count == 1 {
                     let reason = "with the check for newer changes, it exceeds --max-request-bytes"
                     ended(rest.removeFirst(), .impossible(reason: reason))
-                } else if isTooLarge || error.code == .invalidArgument, batch.count > 1 {
+                } else if isTooLarge || error.isLostResponse || error.code == .invalidArgument,
+                    batch.count > 1
+                {
                     // The cluster has lower limits than the default ones.
                     countMax = count
                 } else {
