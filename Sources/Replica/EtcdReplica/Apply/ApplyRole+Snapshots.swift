@@ -309,9 +309,13 @@ extension ApplyRole {
     /// Moves the database aside, unless the snapshot has developed from this member's state.
     private mutating func keepDatabaseIfNeeded(before snapshot: Snapshot, _ received: String) throws
     {
-        let continuity = try Continuity(
-            ofDatabase: received, saved: snapshot.data, after: v3.backend,
-            v2Keys: v2State.isCurrent && !isReplayingV2Keys ? v2State.image : nil)
+        // A copy has nothing of its own, so only the first snapshot keeps an outvoted database.
+        let continuity =
+            try status.isOutvoted && !v3.views.isCopy
+            ? Continuity.refuted("the data of this member differed from the majority")
+            : Continuity(
+                ofDatabase: received, saved: snapshot.data, after: v3.backend,
+                v2Keys: v2State.isCurrent && !isReplayingV2Keys ? v2State.image : nil)
         // A corrupted database explains any difference.
         guard v3.backend.views.corruption == nil,
             let reason = keptDatabases.reasonToKeep(after: continuity)
