@@ -36,7 +36,8 @@ package enum Program {
         ]
         + RecoveryTools.entries.map { entry in
             Command(entry: entry) {
-                await RecoveryTools.run(program: $0, arguments: [entry.name] + $1)
+                await RecoveryTools.run(
+                    program: $0, arguments: [entry.name] + $1, v2Keys: V2SnapshotKeys.saver)
             }
         } + [
             TextCommands.version, TextCommands.help,

@@ -29,6 +29,8 @@ package struct V2EventParts {
     /// The time of a list, from which its TTLs are counted.
     private var now = WallTime(unixNanoseconds: 0)
     private var valueBytesMax = Int.max
+    /// Whether a list includes the names that begin with `_`. Set it before the first part.
+    package var showsHidden = false
     /// Whether the innermost directory has shown no child yet.
     private var awaitsFirstChild = false
 
@@ -112,7 +114,7 @@ package struct V2EventParts {
         case .child(let group, let levels) where group.kind == .group:
             queue(itemsOf: group, levels: levels)
         case .child(let node, let levels):
-            if node.isHidden { return }
+            if node.isHidden, !showsHidden { return }
             if exchange(&awaitsFirstChild, with: false) {
                 bytes.append("\"nodes\":[")
             } else {

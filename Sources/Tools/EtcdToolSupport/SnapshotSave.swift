@@ -110,24 +110,43 @@ package struct SnapshotSave {
 extension SnapshotSave {
     package static let entry = ToolCommand(
         use: "save FILE [options]",
-        short: "Save a backup of a running member's database to a file.",
+        short: "Save a backup of a running member's database to a file. The v2 keys of an "
+            + "etcd go to FILE.v2.json.",
         example: """
               # Save a backup from the member at 10.0.0.1
               etcd-swift snapshot save backup.db --endpoints http://10.0.0.1:2379
             """,
         flags: ClientFlags.ofEntries)
 
-    package static let command = ToolCommand(
-        use: "save <filename>", short: "Stores an etcd node backend snapshot to a given file",
-        body: { given in
-            var invocation = given
-            ClientFlags.readVariables(ClientFlags.all, into: &invocation)
-            return try await save(invocation, settings: try ClientFlags.settings(invocation))
-        })
+    /// Writes the v2 keys of an etcd to a path, and returns whether there were any. `EtcdCtl`
+    /// implements it.
+    package typealias V2KeysSaver =
+        @Sendable (String, ToolInvocation, ClientSettings) async throws(ToolError) -> Bool
+
+    /// The start of the error of a member that lacks the v2 keys, and what precedes the URLs of the
+    /// members that have them.
+    private static let lack = "a backup of this member would lack the v2 keys; "
+    private static let referral = lack + "ask "
+
+    /// Returns the path of the file with the v2 keys that the backup of an etcd lacks.
+    package static func v2KeysPath(of backup: String) -> String { backup + ".v2.json" }
+
+    package static func command(v2Keys: V2KeysSaver?) -> ToolCommand {
+        ToolCommand(
+            use: "save <filename>", short: "Stores an etcd node backend snapshot to a given file",
+            body: { given in
+                var invocation = given
+                ClientFlags.readVariables(ClientFlags.all, into: &invocation)
+                return try await save(
+                    invocation, settings: try ClientFlags.settings(invocation), v2Keys: v2Keys)
+            })
+    }
 
     /// Runs `snapshot save` with the file name in `invocation`, and returns the exit code.
+    ///
+    /// - Parameter v2Keys: `nil` to save only the database, as etcd's tools do.
     package static func save(
-        _ invocation: ToolInvocation, settings: ClientSettings
+        _ invocation: ToolInvocation, settings: ClientSettings, v2Keys: V2KeysSaver?
     ) async throws(ToolError) -> Int32 {
         guard invocation.arguments.count == 1 else {
             throw ToolError(
@@ -148,17 +167,74 @@ extension SnapshotSave {
         let timeout = TimeAmount.nanoseconds(invocation.nanoseconds("command-timeout"))
         settings.outageTimeout = timeout
         let deadline = invocation.isGiven("command-timeout") ? NIODeadline.now() + timeout : nil
-        let version: String
+        let (version, endpoint): (String, String)
         do throws(ToolError) {
-            version = try await SnapshotSave(path: path, settings: settings, deadline: deadline)
-                .run()
+            (version, endpoint) = try await SnapshotSave(
+                path: path, settings: settings, deadline: deadline
+            ).runOnMemberWithV2Keys(until: .now() + timeout)
         } catch {
             throw ToolError(error.message, exitCode: ToolExit.interrupted)
         }
-        ToolOutput.log("info", "fetched snapshot", ["endpoint": settings.endpoints[0]])
+        ToolOutput.log("info", "fetched snapshot", ["endpoint": endpoint])
         ToolOutput.log("info", "saved", ["path": path])
         ToolOutput.write("Snapshot saved at \(path)\n")
         if !version.isEmpty { ToolOutput.write("Server version \(version)\n") }
+        guard let v2Keys else { return 0 }
+        let v2Path = v2KeysPath(of: path)
+        do throws(ToolError) {
+            // Only etcd before 3.6 has v2 keys outside its database, and it reports no version.
+            if version.isEmpty, try await v2Keys(v2Path, invocation, settings) {
+                ToolOutput.write("v2 keys saved at \(v2Path)\n")
+            } else {
+                try? PosixFileSystem().remove(v2Path)
+            }
+        } catch {
+            throw ToolError(
+                "\(path) has the v3 data, but the v2 keys are not all saved: \(error.message)")
+        }
         return 0
+    }
+
+    /// Like `run`, but if the member lacks the v2 keys, asks the members that it names. Retries
+    /// until `end`, because a member that has just started knows none yet.
+    private func runOnMemberWithV2Keys(until end: NIODeadline) async throws(ToolError)
+        -> (version: String, endpoint: String)
+    {
+        while true {
+            var failure: String
+            do { return (try await run(), settings.endpoints[0]) } catch {
+                guard error.message.contains(Self.lack) else { throw error }
+                failure = error.message
+            }
+            let list = failure.firstRange(of: Self.referral).map { failure[$0.upperBound...] }
+            let urls = (list ?? "").split(separator: ",").map { String($0) }
+            for url in urls where settings.permits(url) {
+                var other = settings.with(endpoints: [url])
+                other.outageTimeout = .zero
+                do throws(ToolError) {
+                    // From this machine, a URL such as localhost can lead to another cluster.
+                    guard try await Self.clusterID(other) == Self.clusterID(settings) else {
+                        throw ToolError("it belongs to another cluster")
+                    }
+                    let save = SnapshotSave(path: path, settings: other, deadline: deadline)
+                    return (try await save.run(), url)
+                } catch {
+                    failure += "\n\(url): \(error.message)"
+                }
+            }
+            // A last attempt needs time, or its timeout would hide the cause.
+            if NIODeadline.now() + .seconds(1) >= end { throw ToolError(failure) }
+            try? await Task.sleep(for: .milliseconds(500))
+        }
+    }
+
+    private static func clusterID(_ settings: ClientSettings) async throws(ToolError) -> UInt64? {
+        do {
+            let client = try Client(settings, loop: MultiThreadedEventLoopGroup.singleton.next())
+            defer { client.close() }
+            return try await client.call(StatusRequest(), timeout: .seconds(5)).header?.clusterID
+        } catch {
+            throw ToolError("\(error)")
+        }
     }
 }

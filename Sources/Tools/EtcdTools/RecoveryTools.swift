@@ -31,9 +31,12 @@ package enum RecoveryTools {
     /// - Parameters:
     ///   - program: the name by which the user called the program, for messages.
     ///   - arguments: the command, its flags and arguments.
+    ///   - v2Keys: for `snapshot save` from an etcd.
     /// - Returns: the exit code.
-    package static func run(program: String, arguments: [String]) async -> Int32 {
-        var tools = ToolProgram(root: root(program))
+    package static func run(
+        program: String, arguments: [String], v2Keys: SnapshotSave.V2KeysSaver? = nil
+    ) async -> Int32 {
+        var tools = ToolProgram(root: root(program, v2Keys: v2Keys))
         if program == "etcdutl" {
             tools.errorStyle = .usageAndError
         } else {
@@ -69,11 +72,11 @@ package enum RecoveryTools {
     ]
 
     /// Returns the tree of all tools.
-    static func root(_ program: String) -> ToolCommand {
+    static func root(_ program: String, v2Keys: SnapshotSave.V2KeysSaver? = nil) -> ToolCommand {
         // Under the name `etcdutl`, the help hides the `snapshot` commands and flags that etcd
         // lacks.
         let isUtility = program == "etcdutl"
-        var save = SnapshotSave.command
+        var save = SnapshotSave.command(v2Keys: v2Keys)
         save.flags = ClientFlags.all
         save.isHidden = isUtility
         var ofStores = [SnapshotDismiss.command, SnapshotList.command, SnapshotRemove.command]

@@ -37,10 +37,11 @@ def test_copy_to_both_apis(request, start, source):
 
     exported = ctl(old, "export", "--v2", "/app", code=int(source == "etcd"))
     assert ('"/app/binary" is skipped' in exported.stderr) == (source == "etcd")
-    for note in ("With a TTL, which import skips: 2", "only import --v2 creates: 1", "Hidden keys are skipped"):
+    for note in ("With a TTL, which import skips: 2", "only import --v2 creates: 1"):
         assert note in exported.stderr
+    assert ("Hidden keys are skipped" in exported.stderr) == (source == "etcd")
     wanted = {key.encode(): value.encode() for key, value in texts.items()}
-    wanted |= {b"/app/binary": BINARY} if source == "ours" else {}
+    wanted |= {b"/app/binary": BINARY, b"/app/_hidden/key": b"h"} if source == "ours" else {}
 
     shown = ctl(new, "import", "-", "--yes", data=exported.stdout).stdout
     assert all(f'"/app/{name}" is skipped' in shown for name in ("folder/service", "session/key", "folder/"))
@@ -67,6 +68,35 @@ def test_copy_to_both_apis(request, start, source):
     ctl(new, "import", "--v2", "-", "--yes", data=hidden)
     assert new.value("/app/_hidden/key") == "h"
     assert "there is no v2 key" in ctl(old, "export", "--v2", "/none", code=1).stderr
+
+
+def test_hidden_keys(start, closing):
+    member = start()
+    keys = ["/_dir/_deep/key", "/_top", "/a/_only", "/b/_key", "/b/seen"]
+    for key in keys:
+        member.put(key, "v")
+    proxy = closing(harness.Member("proxy"))
+    proxy.start(command=["--proxy", "on", "--data-dir", proxy.data_dir, "--listen-client-urls", proxy.client,
+                         "--initial-cluster", member.initial_cluster])
+    harness.eventually(lambda: proxy.get("/_top").status == 200, 20, "the proxy")
+
+    def exported(server, path, *flags):
+        done = ctl(server, *flags, "export", "--v2", path)
+        return [each["key"] for each in json.loads(done.stdout)["keys"]], "Hidden keys are skipped" in done.stderr
+    assert exported(member, "/") == exported(proxy, "/") == (keys, False)
+    assert exported(member, "/_dir") == (keys[:1], False)
+    assert b"/_" not in member.get("/", "?recursive=true").body
+
+    # As in etcd, a guest may list a directory without a permission for the keys in it.
+    for path, body in [("users/root", {"user": "root", "password": "r"}),
+                       ("roles/app", {"role": "app", "permissions": {"kv": {"read": ["/b/*"]}}}),
+                       ("roles/guest", {"role": "guest", "permissions": {"kv": {"read": ["/b", "/a*"]}}}),
+                       ("users/app", {"user": "app", "password": "p", "roles": ["app"]}), ("enable", {})]:
+        assert member.request("PUT", "/v2/auth/" + path, json_body=body).status in (200, 201)
+    assert exported(member, "/", "--user", "root:r") == (keys, False)
+    assert exported(member, "/b", "--user", "app:p") == (keys[3:], False)
+    assert exported(member, "/a") == (["/a/_only"], False)
+    assert exported(member, "/b") == (["/b/seen"], True)
 
 
 def test_names_that_do_not_fit(start):

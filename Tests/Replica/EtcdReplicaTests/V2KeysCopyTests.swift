@@ -204,6 +204,30 @@ struct V2KeysCopyTests {
             }
     }
 
+    @Test("a member without its copy refuses a backup only while another may have a better one")
+    func refusedBackup() {
+        func error(_ peers: [MemberID: PeerV2Keys], lastChange: LogIndex) -> String? {
+            let fixture = ReplicaFixture(
+                members: (1...3).map { Member(id: MemberID($0), peerURLs: ["http://\($0):1"]) })
+            let handler = RequestHandler(
+                fixture.replica, consensus: fixture.consensus, apply: fixture.apply,
+                pools: BlockingWorkPools(ImmediatePool()), connectivity: Peers(keys: peers))
+            #expect(handler.v2.backupError == nil)
+            fixture.replica.v2State.updateStatus {
+                $0.outdate()
+                $0.lastChange = lastChange
+            }
+            return handler.v2.backupError?.text
+        }
+        let outdated = PeerV2Keys.stored(lastChange: 5, isCurrent: false)
+        let current = PeerV2Keys.stored(lastChange: 5, isCurrent: true)
+        #expect(error([2: current], lastChange: 0)?.contains("; ask") == true)
+        #expect(error([2: outdated, 3: .unsupported], lastChange: 1)?.contains("; ask") == true)
+        #expect(error([2: outdated], lastChange: 5)?.contains("start or remove") == true)
+        #expect(error([2: outdated, 3: .unsupported], lastChange: 5) == nil, "the best copy")
+        #expect(error([2: .unsupported], lastChange: 0) == nil, "there have never been v2 keys")
+    }
+
     @Test("one lost copy does not suspend the keys, also while another member is down")
     func lostCopy() throws {
         let current = PeerV2Keys.stored(lastChange: 5, isCurrent: true)

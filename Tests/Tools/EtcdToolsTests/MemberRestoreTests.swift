@@ -105,6 +105,17 @@ import Testing
         #expect(try revision.bump { 6 } == billions * 1_000_000_000)
     }
 
+    @Test(
+        "The amount also lifts the v2 index above that of the old data, if any amount can",
+        arguments: [(204, 1), (100_000_009, 2), (250_000_000, 3), (5_000_000_000, 1)]
+            as [(UInt64, UInt64)])
+    func v2Index(seen: UInt64, billions: UInt64) throws {
+        let revision = RestoredRevision(
+            given: nil, role: .firstOfSeveral, source: .scheduled, highest: 0, replaced: 6,
+            v2Index: (9, seen))
+        #expect(try revision.bump { 6 } == billions * 1_000_000_000)
+    }
+
     /// Restores a database with an environment file, which names a YAML file.
     private func restore(keys: Int, _ flags: String...) async throws -> Int32 {
         let source = "\(place.root)/\(keys).db"
@@ -144,7 +155,7 @@ import Testing
         let old = DataDirectory(
             root: "\(directory.root)/\(aside)", walDirectory: "\(directory.wal)/\(aside)")
         for (data, keys) in [(old, 2), (directory, 5)] {
-            #expect(try SnapshotStatus(of: data.database).totalKeys == keys)
+            #expect(try BackupContent(of: data.database).v3Keys == Int64(keys))
             #expect(try DataDirectoryInspection(data).canStart)
         }
     }
@@ -180,7 +191,7 @@ import Testing
                 keys: 2, "--move-aside", "--bump-revision", "\(Int64.max)", "--mark-compacted") == 1
         )
         #expect(try entries() == before)
-        #expect(try SnapshotStatus(of: directory.database).totalKeys == 1)
+        #expect(try BackupContent(of: directory.database).v3Keys == 1)
     }
 
     @Test(

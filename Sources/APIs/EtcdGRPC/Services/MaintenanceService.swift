@@ -133,6 +133,7 @@ package enum MaintenanceService {
         _ background: any BackgroundPool
     ) {
         guard isAllowed(call, handler, .database) else { return }
+        if let error = handler.v2.backupError { return call.fail(error) }
         // No request timeout applies, because operators want a backup just when a disk is slow.
         call.waitWithoutID(on: handler, timeoutMilliseconds: nil) { address in
             handler.maintenance.openDatabase(address: address)
@@ -142,6 +143,7 @@ package enum MaintenanceService {
             }
             // The database may be newer than an authentication that was enabled meanwhile.
             guard isAllowed(call, handler, .database) else { return }
+            if let error = handler.v2.backupError { return call.fail(error) }
             DatabaseStream(
                 call, database, version: handler.versions.storageVersionText, background,
                 durations: handler.v3.metrics.databasesSent

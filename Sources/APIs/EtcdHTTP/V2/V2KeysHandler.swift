@@ -159,9 +159,16 @@ final class V2KeysHandler: Sendable {
         guard event.node.isDirectory else {
             return responses.respond(client, event: event, memory: exchange.memory)
         }
-        let list = V2EventParts(
+        var list = V2EventParts(
             listing, now: now, isExact: event.isExact, valueBytesMax: excerptBytes ?? .max,
             strippingPrefixLength: V2KeysRequest.keyPrefix.count)
+        if read.recursive, exchange.head.headers.contains(name: Exchange.hiddenHeader),
+            case let key = exchange.path.dropFirst(HTTPRouter.keysPath.count),
+            handler.access.showsHiddenV2Keys(below: key, caller.context)
+        {
+            list.showsHidden = true
+            client.fields += [(Exchange.hiddenHeader, "1"), ("Cache-Control", "no-store")]
+        }
         responses.respond(
             client, list: list, storeIndex: event.storeIndex, of: handler.v2State,
             memory: exchange.memory)
@@ -234,6 +241,8 @@ final class V2KeysHandler: Sendable {
 
 extension Exchange {
     fileprivate static let exactHeader = "X-Etcd-Swift-Exact"
+    /// Asks for the hidden nodes in a recursive list, as `ctl export` does.
+    fileprivate static let hiddenHeader = "X-Etcd-Swift-Hidden"
 
     /// Whether the client reads keys and values that are not UTF-8, as `ctl export` does.
     fileprivate var wantsExactBytes: Bool { head.headers.contains(name: Self.exactHeader) }

@@ -176,9 +176,11 @@ struct MemberBackups: Sendable {
     }
 
     private func openBackup() async throws -> BackupImage {
+        let lack = handler.v2.backupError
         guard let (database, index, revision) = await queries.database() else {
             throw BackupError("the member cannot read its database at the moment")
         }
+        if let error = lack ?? handler.v2.backupError { throw BackupError(error.text) }
         let size = replica.v3.backend.sizeBytes
         return BackupImage(
             size: database.imageBytes, position: (index, revision),

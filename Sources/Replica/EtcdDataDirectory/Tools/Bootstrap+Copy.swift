@@ -192,6 +192,7 @@ extension EntryPayload {
             // effect.
             case .v2Keys, .clusterVersionSet: return true
             case .clusterMemberAttributesSet: return false
+            case .range(let range): return includesV3 || LineageChange(range)?.raisesV2Index == true
             default: return includesV3
             }
         }

@@ -23,8 +23,8 @@ extension Bootstrap {
     }
 
     /// Turns the opened WAL into that of a cluster with only this member. It appends committed
-    /// entries that remove the other members and end the backup line, in one write that is durable
-    /// on return.
+    /// entries that remove the other members, end the backup line and raise the v2 index, in one
+    /// write that is durable on return.
     ///
     /// Entries that are not known to be committed are kept. They may be acknowledged writes,
     /// because a follower learns of a commit only from a later message. Keeping them is safe,
@@ -100,10 +100,12 @@ extension Bootstrap {
                     data: Bytes(change.encoded)))
         }
         result.last = (appended.last?.index ?? kept).next
+        var change = LineageChange(branch: LineageBranch(0, index: kept.rawValue))
+        change.raisesV2Index = true
         var lineEnd: [UInt8] = []
         InternalRaftRequest(
             header: RequestHeader(id: requestID, username: "", authRevision: 0),
-            kind: LineageChange(branch: LineageBranch(0, index: kept.rawValue)).request
+            kind: change.request
         ).encode(into: &lineEnd)
         appended.append(
             Entry(term: opened.hardState.term, index: result.last, data: Bytes(lineEnd)))

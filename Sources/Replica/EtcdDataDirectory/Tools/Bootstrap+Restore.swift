@@ -20,11 +20,14 @@ extension Bootstrap {
     /// - Parameters:
     ///   - initialMembers: include at least the local member.
     ///   - revisionBump: the amount by which the newest revision is raised; may be 0.
+    ///   - matchesEtcd: whether etcd's tool may restore other members. An unused v2 store then
+    ///     gets the index that it has there, instead of a raised one.
     /// - Returns: the reason if the v2 keys are missing or outdated.
     @discardableResult
     package static func restore(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
-        initialMembers: [Member], revisionBump: UInt64, segmentBytes: Int = Limits.walSegmentBytes
+        initialMembers: [Member], revisionBump: UInt64, matchesEtcd: Bool = false,
+        segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> V2KeysCorruption? {
         let initialMembers = initialMembers.sorted { $0.id < $1.id }
         // The state after the initial membership entries have been applied.
@@ -36,16 +39,18 @@ extension Bootstrap {
             defer { backend.close() }
             let cluster = Cluster(members: initialMembers)
             DatabaseRecords.replaceMembership(with: cluster, in: backend)
-            var data = ClusterRecords.saved(cluster)
+            var keys = SavedV2Keys?.none
             var corruption = V2KeysCorruption?.none
-            do {
-                if let keys = try SavedV2Keys.load(from: backend) {
-                    data = try adopt(keys, at: metadata, cluster, in: backend) ?? data
-                    if !keys.status.isCurrent { corruption = .notCurrent }
-                }
-            } catch let error as V2KeysCorruption {
+            do throws(V2KeysCorruption) {
+                keys = try SavedV2Keys.load(from: backend)
+                if keys?.status.isCurrent == false { corruption = .notCurrent }
+            } catch {
                 corruption = error
             }
+            let data =
+                try adopt(
+                    keys, at: metadata, cluster, in: backend, steps: v2Steps(for: revisionBump),
+                    matchesEtcd: matchesEtcd) ?? ClusterRecords.saved(cluster)
             if revisionBump > 0 { _ = try RevisionBump.apply(revisionBump, to: backend) }
             DatabaseRecords.setApplied(
                 metadata.index, metadata.term, metadata.confState, in: backend)
@@ -65,20 +70,36 @@ extension Bootstrap {
         }
     }
 
-    /// Makes the v2 keys in the database those of the new cluster at its first snapshot.
+    /// The most steps by which a restore raises the v2 index.
+    package static let v2StepsMax = 64
+
+    /// Returns by how many steps a restore raises the v2 index: one for each billion of its bump,
+    /// which is the same on all members, and grows when a backup is restored again. A far higher
+    /// bump says nothing about earlier restores, and must not use up the 32 bits of an index.
+    package static func v2Steps(for revisionBump: UInt64) -> Int {
+        let billions = Int((revisionBump / 500_000_000 + 1) / 2)
+        return (1...v2StepsMax).contains(billions) ? billions : 1
+    }
+
+    /// Makes the v2 keys in the database those of the new cluster at its first snapshot, and raises
+    /// their index.
     ///
     /// - Returns: the saved v2 store if the snapshot must contain it, because etcd before 3.6 reads
     ///   the keys from there; otherwise `nil`.
     private static func adopt(
-        _ record: SavedV2Keys, at metadata: SnapshotMetadata, _ cluster: Cluster,
-        in backend: Backend
+        _ record: SavedV2Keys?, at metadata: SnapshotMetadata, _ cluster: Cluster,
+        in backend: Backend, steps: Int, matchesEtcd: Bool
     ) throws -> Bytes? {
         let v2State = V2State()
         // A member with the same ID must not inherit client URLs, which show that it has run.
-        v2State.replace(by: record.image, at: metadata.index, membership: Cluster())
+        v2State.replace(by: record?.image, at: metadata.index, membership: Cluster())
         v2State.change { ClusterRecords.match(cluster, in: $0) }
-        try v2State.copy(at: metadata.index, metadata.term).save(in: backend)
-        let isNeeded = v2State.isInUse && !V2KeysRecords.areOnlyCopy(in: backend)
-        return isNeeded ? Bytes(v2State.image.save()) : nil
+        let isOnlyCopy = V2KeysRecords.areOnlyCopy(in: backend)
+        let raises = !matchesEtcd || v2State.isInUse || record != nil && isOnlyCopy
+        if raises { v2State.change { $0.raiseIndex(steps: steps) } }
+        if record != nil || raises && isOnlyCopy {
+            try v2State.copy(at: metadata.index, metadata.term).save(in: backend)
+        }
+        return raises && !isOnlyCopy ? Bytes(v2State.image.save()) : nil
     }
 }

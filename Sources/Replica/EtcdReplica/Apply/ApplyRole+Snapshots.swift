@@ -382,6 +382,8 @@ extension ApplyRole {
             }
         } catch {
             logger.error("cannot read the v2 keys in the database", metadata: ["error": "\(error)"])
+            // The lowest index shows that there was a copy, and ranks below any other.
+            v2State.updateStatus { if !$0.isCurrent { $0.lastChange = max($0.lastChange, 1) } }
         }
         if DatabaseRecords.hasDowngrade(in: v3.backend) {
             v2State.noteDowngrade()

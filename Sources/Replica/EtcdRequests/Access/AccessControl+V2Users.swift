@@ -60,6 +60,14 @@ extension AccessControl {
         return isAllowed ? nil : .auth(.permissionDenied)
     }
 
+    /// Returns whether a client that may list `key` recursively may also see the hidden nodes. That
+    /// needs the permission for all below it, which the check of a guest does not ensure.
+    package func showsHiddenV2Keys(below key: Bytes, _ context: CallContext) -> Bool {
+        guard hasV2Users, case .guest = context.v2 else { return true }
+        return V2AuthRecords.role(V2Role.guest, in: replica.v2State)?
+            .allows(key, write: false, recursive: true) == true
+    }
+
     // MARK: The v3 API without v3 authentication
 
     /// Returns an error unless the token or the certificate of a v3 call names a v2 user with the

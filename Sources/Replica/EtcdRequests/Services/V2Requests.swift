@@ -124,6 +124,28 @@ package final class V2Requests: Sendable {
         }
     }
 
+    /// Why this member must not give out a backup; `nil` if it may. It refuses while it lacks v2
+    /// keys that another member has or may have. The text ends with the URLs of such members.
+    package var backupError: ServerError? {
+        let own = v2State.status
+        guard !own.isCurrent, wereWritten else { return nil }
+        let better = members.list.filter { member in
+            guard member.id != members.localID,
+                case .stored(let lastChange, let isCurrent) = peers.v2Keys(of: member.id)
+            else { return false }
+            return isCurrent || lastChange > own.lastChange
+        }
+        let advice: String
+        if !better.isEmpty {
+            advice = "ask " + better.flatMap(\.clientURLs).joined(separator: ",")
+        } else if let names = names(ofMembersWith: .unknown) {
+            advice = "no member with a copy responds, so start or remove \(names)"
+        } else {
+            return nil
+        }
+        return .other("etcdserver: a backup of this member would lack the v2 keys; \(advice)")
+    }
+
     /// Has a snapshot sent to a follower without a current copy. If two have failed, for example
     /// because its disk has no room for a second database, uses the smaller `content` entry.
     private func sendCopy(to follower: Member) {

@@ -54,6 +54,13 @@ extension Applier {
         return .none
     }
 
+    /// Raises the index of the v2 store. Not below version 3.6, where members of etcd store the v2
+    /// keys, too, and would ignore the entry.
+    func raiseV2Index(at index: LogIndex) {
+        guard members.clusterRelease.hasV2KeysEntries, index > v2State.status.index else { return }
+        v2State.change { $0.raiseIndex(steps: 1) }
+    }
+
     /// - Parameter compressed: the leader's store; `nil` if this member has the same keys.
     /// - Returns: false if that store cannot be read.
     private func replaceStore(

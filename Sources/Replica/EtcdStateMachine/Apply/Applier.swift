@@ -122,6 +122,7 @@ package struct Applier {
                     let revision = branch == 0 ? v3.store.reader.currentRevision : nil
                     v3.views.forcedRevision.withLock { $0 = revision }
                 }
+                if change.raisesV2Index { raiseV2Index(at: entry.index) }
                 if change.compares, entry.index > v3.appliedIndex {
                     v3.views.comparisons.add(ComparisonPoint(at: entry.index, v3, v2State))
                     if let address = registry.take(request.id) { replies.add(address, .barrier) }

@@ -220,6 +220,8 @@ package struct LineageChange: Hashable {
     var branch: LineageBranch?
     /// Whether the members compare their state as of this entry.
     var compares = false
+    /// Whether the v2 index is raised, because the cluster may have lost its last writes.
+    package var raisesV2Index = false
 
     package static var comparison: LineageChange {
         var change = LineageChange()
@@ -236,6 +238,7 @@ package struct LineageChange: Hashable {
     package var request: InternalRaftRequest.Kind {
         var range = RangeRequest(key: .empty, rangeEnd: Lineage.key)
         range.keysOnly = compares
+        range.serializable = raisesV2Index
         range.minModRevision = Int64(clamping: id)
         range.maxModRevision = Int64(clamping: known.rawValue)
         if let branch {
@@ -249,10 +252,11 @@ package struct LineageChange: Hashable {
 
 extension LineageChange {
     /// Decodes the change from a range request; `nil` if that is an ordinary read.
-    init?(_ range: RangeRequest) {
+    package init?(_ range: RangeRequest) {
         guard range.key.isEmpty, range.rangeEnd == Lineage.key else { return nil }
         self.init()
         compares = range.keysOnly
+        raisesV2Index = range.serializable
         id = UInt64(clamping: range.minModRevision)
         known = LogIndex(UInt64(clamping: range.maxModRevision))
         guard range.countOnly else { return }

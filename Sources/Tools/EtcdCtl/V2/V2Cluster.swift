@@ -25,6 +25,9 @@ struct V2HTTPRequest: Sendable {
     /// path. The value then says whether v3 authentication is `enabled` or `disabled`.
     static let v3UserHeader = "X-Etcd-Swift-V3-User"
 
+    /// The header of `asksForHidden`. A member that lists the hidden nodes repeats it.
+    static let hiddenHeader = "X-Etcd-Swift-Hidden"
+
     var method = "GET"
     /// The path, beginning with `/v2`, without percent-encoding.
     var path: Bytes
@@ -39,6 +42,8 @@ struct V2HTTPRequest: Sendable {
     var isExact = false
     /// Whether etcd-swift is asked about a v3 user with the name of the changed v2 user.
     var asksForV3User = false
+    /// Whether etcd-swift is asked to include the hidden nodes in a recursive list.
+    var asksForHidden = false
 }
 
 /// Why a request failed.
@@ -302,6 +307,7 @@ actor V2Cluster {
         }
         if request.isExact { headers.add(name: V2HTTPRequest.exactHeader, value: "1") }
         if request.asksForV3User { headers.add(name: V2HTTPRequest.v3UserHeader, value: "1") }
+        if request.asksForHidden { headers.add(name: V2HTTPRequest.hiddenHeader, value: "1") }
         if let user {
             var credentials: [UInt8] = []
             ProtobufJSON.writeBase64(Bytes("\(user.name):\(user.password)"), into: &credentials)

@@ -198,14 +198,17 @@ enum MaintenanceCommands {
               # Save snapshot with desirable time format
               etcdctl snapshot save /mnt/backup/etcd/backup_$(date +%Y%m%d_%H%M%S).db
             """
-        var save = SnapshotSave.command
+        var save = SnapshotSave.command(v2Keys: nil)
         save.example = example
         save.body = { invocation in
             if invocation.arguments.count != 1 {
                 throw ToolError.arguments("snapshot save expects one argument <filename>")
             }
             let settings = try await CommandSettings(invocation)
-            return try await SnapshotSave.save(invocation, settings: settings.client)
+            // Scripts that call this program as etcdctl expect one file.
+            let v2Keys = invocation.calledAs == nil ? nil : V2SnapshotKeys.saver
+            return try await SnapshotSave.save(
+                invocation, settings: settings.client, v2Keys: v2Keys)
         }
         return ToolCommand(
             use: "snapshot <subcommand>", short: "Manages etcd node snapshots", example: example,

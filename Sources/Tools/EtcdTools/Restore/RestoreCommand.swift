@@ -37,7 +37,7 @@ struct RestoreCommand {
             .text(
                 "bump-revision",
                 "How much to raise the latest revision, so that watchers notice the restore. The "
-                    + "default is 0. For a URL, an older backup or a corrupted WAL, it is a "
+                    + "default is 0. With a URL, --move-aside or a corrupted WAL, it is a "
                     + "billion above all known revisions.", placeholder: "N"),
             .boolean(
                 "mark-compacted",
@@ -149,17 +149,20 @@ struct RestoreCommand {
         access = try StoreAccess(invocation)
     }
 
+    /// Whether etcd's tool accepts this command line.
+    private var hasEtcdForm: Bool {
+        invocation.arguments.first.map(BackupSource.isURL) == false
+            && !invocation.isGiven("config-file")
+            && !Self.ownFlags.contains { invocation.isGiven($0.name) }
+    }
+
     /// Whether the flags alone describe the members. A command line that etcd's tool accepts keeps
     /// its meaning, including the default of a cluster of one. Our form has no such default.
     private var isDescribedByFlags: Bool {
-        guard let source = invocation.arguments.first, !invocation.isGiven("config-file") else {
-            return false
-        }
-        let isOurs =
-            BackupSource.isURL(source) || Self.ownFlags.contains { invocation.isGiven($0.name) }
-        guard isOurs, let name = given("name"), let list = given("initial-cluster") else {
-            return !isOurs
-        }
+        if hasEtcdForm { return true }
+        guard !invocation.arguments.isEmpty, !invocation.isGiven("config-file"),
+            let name = given("name"), let list = given("initial-cluster")
+        else { return false }
         return invocation.isGiven("initial-advertise-peer-urls")
             || !invocation.isOn("move-aside")
                 && list.split(separator: ",").contains("\(name)=\(InitialCluster.standardURL)")
@@ -209,7 +212,7 @@ struct RestoreCommand {
         if invocation.isOn("dry-run"), !isDescribedByFlags { try access.checkDirectories() }
         let replaces =
             given("output") == nil && (!isDescribedByFlags || invocation.isOn("move-aside"))
-        let old = replaces ? readOldData() : (revision: 0, members: [])
+        let old = replaces ? readOldData() : (revision: 0, v2Index: 0, members: [])
         var download = try BackupDownload(access, activity: "restoring")
         download.skipsChecksums = invocation.isOn("skip-checksums")
         let members = try members(replacing: old.members)
@@ -224,7 +227,9 @@ struct RestoreCommand {
             source: backup.map { "\($0.store.url)/\($0.file.name)" } ?? source, backup: backup,
             members: members, skipsDigest: invocation.isOn("skip-hash-check"),
             givenBump: isGiven ? bump : nil, download: download)
-        restore.replaced.revision = old.revision
+        restore.replaced = (old.revision, old.v2Index, [])
+        restore.replacesMember = replaces
+        restore.hasEtcdForm = hasEtcdForm
         // A staging cluster that is restored from production has its own revisions in its store.
         if replaces, isURL, let url = access.ownURL,
             let store = try? access.store(at: url, stallSeconds: StoreLimits.memberStallSeconds),
@@ -255,13 +260,14 @@ struct RestoreCommand {
     }
 
     /// Reads the database that the restore replaces. It may be missing, corrupted or in use.
-    private func readOldData() -> (revision: Int64, members: [Member]) {
-        guard let old = try? DatabaseFile.open(access.local.directory().database) else {
-            return (0, [])
-        }
+    private func readOldData() -> (revision: Int64, v2Index: UInt64, members: [Member]) {
+        guard let directory = try? access.local.directory(),
+            let old = try? DatabaseFile.open(directory.database)
+        else { return (0, 0, []) }
         defer { old.close() }
         let members = DatabaseRecords.membership(in: old, otherwise: Cluster()).members
-        return ((try? RevisionBump.latest(in: old)) ?? 0, members)
+        let v2Index = RestoredV2Keys.lastIndex(of: directory, old)
+        return ((try? RevisionBump.latest(in: old)) ?? 0, v2Index, members)
     }
 
     /// Restores a member in its place, unless its cluster still serves. The peers are asked before
@@ -371,6 +377,9 @@ struct RestoreCommand {
         if let content = plan.content {
             lines.append("v3 keys:  \(content.v3Keys)")
             if content.v2Keys > 0 { lines.append("v2 keys:  \(content.v2Keys)") }
+            if let path = plan.v2KeysFile {
+                lines.append("v2 keys:  none until you run \(SnapshotRestore.importCommand(path))")
+            }
             let raised = given("output") == nil ? ", raised by \(plan.bump)" : ""
             lines.append("revision: \(content.revision)\(raised)")
         }

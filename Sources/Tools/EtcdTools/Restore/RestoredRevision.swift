@@ -1,6 +1,8 @@
 //  How much a restore raises the revision, so that no client sees a revision twice.
 
+import EtcdDataDirectory
 import EtcdToolSupport
+import EtcdV2Store
 
 /// The facts from which a restore decides how much to raise the revision. Clients may have seen
 /// higher revisions than the backup has, and must not see those numbers again with other content.
@@ -15,9 +17,10 @@ struct RestoredRevision {
     }
 
     enum Source {
-        /// A file that may have the last writes. As with etcd, it keeps its revision.
+        /// A file in etcd's form of the command. As with etcd, it keeps its revision.
         case file
-        /// A scheduled backup, which is always older than the last writes.
+        /// A backup from a URL, or a file that replaces a member's data. Clients may have seen
+        /// later writes.
         case scheduled
         /// The database of a member whose WAL is corrupted or missing.
         case incompleteDatabase
@@ -29,6 +32,9 @@ struct RestoredRevision {
     /// writes between a backup and its restore.
     private static let margin: UInt64 = 1_000_000_000
 
+    /// The least distance of the raised v2 index from the one in the old data, which can lag.
+    private static let v2Margin: UInt64 = 10_000
+
     /// `--bump-revision`; `nil` if it is not given.
     let given: UInt64?
     let role: Role
@@ -37,6 +43,8 @@ struct RestoredRevision {
     let highest: Int64
     /// The revision of the data that the restore replaces; 0 if there is none.
     let replaced: Int64
+    /// The v2 index of the restored database, and the highest that clients are known to have seen.
+    var v2Index: (restored: UInt64, seen: UInt64) = (0, 0)
 
     /// Returns the amount by which to raise the revision.
     ///
@@ -47,12 +55,34 @@ struct RestoredRevision {
         precondition(role != .firstOfSeveral || given == nil, "a given amount is not chosen")
         let amount = try bumpAboveBackups(restored: restored)
         let gap = try replaced > 0 ? UInt64(clamping: replaced - restored()) : 0
-        if gap <= amount { return amount }
         // Rounded up, so that members whose old data differs a little get the same amount.
-        let needed = (gap + Self.margin - 1) / Self.margin * Self.margin
-        if given == nil, amount > 0, role != .oneOfSeveral { return needed }
-        warn("the old data has revision \(replaced)", needed: needed)
+        let least = gap <= amount ? amount : (gap + Self.margin - 1) / Self.margin * Self.margin
+        let needed = bumpAboveV2Index(atLeast: least)
+        if needed == amount { return amount }
+        if let needed, given == nil, amount > 0, role != .oneOfSeveral { return needed }
+        let reason =
+            least > amount
+            ? "the old data has revision \(replaced)" : "the v2 index was \(v2Index.seen)"
+        guard let needed else {
+            ToolOutput.note(
+                "the v2 index goes back; restart the clients that watch v2 keys",
+                ["index": "\(v2Index.seen)"], level: "warn")
+            var rest = self
+            rest.v2Index = (0, 0)
+            return try rest.bump(restored: restored)
+        }
+        warn(reason, needed: needed)
         return amount
+    }
+
+    /// Returns the least amount that also lifts the v2 index above the one that clients have seen;
+    /// `nil` if none does.
+    private func bumpAboveV2Index(atLeast least: UInt64) -> UInt64? {
+        let larger = (1...UInt64(Bootstrap.v2StepsMax)).map { $0 * Self.margin }
+        return ([least] + larger.filter { $0 > least }).first { amount in
+            V2Store.raised(v2Index.restored, steps: Bootstrap.v2Steps(for: amount)) - Self.v2Margin
+                > v2Index.seen
+        }
     }
 
     private func bumpAboveBackups(restored: () throws -> Int64) throws -> UInt64 {

@@ -47,6 +47,8 @@ struct SnapshotRestore {
         var origin: LineArchive.Origin?
         /// The members in the backup.
         var formerMembers: [Member] = []
+        /// The file beside the backup that has its v2 keys; `nil` if there is none.
+        var v2KeysFile: String?
     }
 
     let source: String
@@ -57,8 +59,13 @@ struct SnapshotRestore {
     /// `--bump-revision`; `nil` if it is not given.
     let givenBump: UInt64?
     var download = BackupDownload()
-    /// The revision of the data that the restore replaces, and the backups in that member's store.
-    var replaced: (revision: Int64, backups: [BackupName]) = (0, [])
+    /// The revision and the v2 index of the data that the restore replaces, and the backups in that
+    /// member's store.
+    var replaced: (revision: Int64, v2Index: UInt64, backups: [BackupName]) = (0, 0, [])
+    /// Whether the restore is for the member of this machine, or moves data aside.
+    var replacesMember = false
+    /// Whether etcd's tool accepts the same command line, so that it may restore other members.
+    var hasEtcdForm = false
     private let files = PosixFileSystem()
 
     /// Creates the data directory. After a failure, the directories are as they were before.
@@ -87,13 +94,11 @@ struct SnapshotRestore {
                 ToolOutput.note("bumping latest revision", ["bump-amount": "\(plan.bump)"])
             }
             try target.install()
-            let corruption = try ProgressLine.during("preparing \(directory.database)") {
+            _ = try ProgressLine.during("preparing \(directory.database)") {
                 try Bootstrap.restore(
                     directory, in: files, localID: cluster.local.id,
-                    initialMembers: cluster.members, revisionBump: plan.bump)
-            }
-            if let corruption {
-                ToolOutput.note("cannot restore the keys of the v2 API", ["error": "\(corruption)"])
+                    initialMembers: cluster.members, revisionBump: plan.bump,
+                    matchesEtcd: hasEtcdForm && cluster.members.count > 1)
             }
             for member in cluster.members { reportAdded(member, to: cluster) }
             try target.setOwner()
@@ -205,11 +210,9 @@ struct SnapshotRestore {
             planned?.members.count ?? 1 > 1 ? .oneOfSeveral : .onlyMember
         var kind = backup == nil ? replayLog(onto: path, isBackup: hasDigest, as: role) : .scheduled
         var known = backup.map { $0.names + replaced.backups } ?? backupsBesideSource
+        if replacesMember, kind == .file { kind = .scheduled }
         if case .configured = members {
             if role == .oneOfSeveral, givenBump == nil { role = .firstOfSeveral }
-            if source.split(separator: "/").last.flatMap(BackupName.init) != nil {
-                kind = .scheduled
-            }
             if role == .oneOfSeveral,
                 known.contains(where: { $0.cluster == planned?.id })
             {
@@ -222,12 +225,42 @@ struct SnapshotRestore {
                     level: "warn")
             }
         }
+        let v2Keys = try read { RestoredV2Keys(in: $0) }
+        try check(v2Keys, isBackup: hasDigest)
+        // Beside a complete backup, such a file is left from an earlier one.
+        let v2File = v2Keys.isComplete ? nil : RestoredV2Keys.file(beside: source)
+        if let v2File {
+            ToolOutput.note(
+                "this backup lacks its v2 keys; import them when the cluster runs",
+                ["command": Self.importCommand(v2File.path)], level: "warn")
+        }
         let revision = RestoredRevision(
             given: givenBump, role: role, source: kind, highest: known.map(\.revision).max() ?? 0,
-            replaced: replaced.revision)
+            replaced: replaced.revision,
+            v2Index: (v2Keys.index, max(replaced.v2Index, v2File?.index ?? 0)))
         let bump = try revision.bump { try read { try RevisionBump.latest(in: $0) } }
         let former = try read { DatabaseRecords.membership(in: $0, otherwise: Cluster()).members }
-        return Plan(cluster: Result { try cluster(bump: bump) }, bump: bump, formerMembers: former)
+        return Plan(
+            cluster: Result { try cluster(bump: bump) }, bump: bump, formerMembers: former,
+            v2KeysFile: v2File?.path)
+    }
+
+    /// Throws if a backup is known to lack v2 keys. The database of a member may be all that is
+    /// left, so it gets only a warning.
+    private func check(_ keys: RestoredV2Keys, isBackup: Bool) throws(ToolError) {
+        if let loss = keys.loss, isBackup, !download.skipsChecksums {
+            throw ToolError(
+                "\(source) lacks v2 keys: \(loss). To restore it nevertheless, add "
+                    + "--skip-checksums.")
+        }
+        guard keys.loss != nil || keys.isDoubtful else { return }
+        ToolOutput.note(
+            "cannot restore the keys of the v2 API",
+            ["error": keys.loss ?? V2KeysCorruption.notCurrent.description], level: "warn")
+    }
+
+    static func importCommand(_ path: String) -> String {
+        "etcd-swift ctl import --v2 \(Bytes(path).shellText)"
     }
 
     /// Prints etcd's log message "added member". Some scripts wait for it.

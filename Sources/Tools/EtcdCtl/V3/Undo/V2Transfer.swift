@@ -17,20 +17,27 @@ enum V2Transfer {
     // MARK: Export
 
     /// Writes the file to standard output.
-    ///
-    /// - Throws: after that, if it lacks keys whose bytes could not be read.
     static func export(_ invocation: ToolInvocation) async throws(ToolError) {
         if invocation.isGiven("rev") { throw .arguments("v2 keys have no revisions; omit --rev") }
         let path = try UndoCommand.range(invocation).key
-        let source = try await V2UndoKeys(
-            try await CommandSettings(invocation), path: path, isTransfer: true)
-        let (found, isLossy) = try await source.read(comparedWith: KeySet())
+        try await export(path, try await CommandSettings(invocation), to: ToolOutput.writeWhole)
+    }
+
+    /// Passes the file with the keys at `path` to `write`, and reports what it lacks.
+    ///
+    /// - Throws: after that, if it lacks keys whose bytes could not be read.
+    static func export(
+        _ path: Bytes, _ settings: CommandSettings, to write: ([UInt8]) throws(ToolError) -> Void
+    ) async throws(ToolError) {
+        var source = try await V2UndoKeys(settings, path: path, isTransfer: true)
+        source.asksForHidden = true
+        let (found, isLossy, hasHidden) = try await source.read(comparedWith: KeySet())
         let isRoot = path.array.allSatisfy { $0 == V2UndoKeys.slash }
         if found.pairs.isEmpty, !isRoot {
             throw ToolError("there is no v2 key or directory \(path.shellText)")
         }
         let (file, unreadable, expiring) = file(of: found, isLossy: isLossy)
-        try ToolOutput.writeWhole(file.bytes)
+        try write(file.bytes)
         let omissions =
             unreadable.map { ($0, V2UndoKeys.notUTF8) }
             + expiring.map { ($0, "it is an empty directory with a TTL") }
@@ -43,8 +50,9 @@ enum V2Transfer {
             notes += "Directories without keys to import, which only import --v2 creates: "
             notes += "\(file.directories.count)\n"
         }
-        if isRoot || found.pairs.keys.contains(where: \.namesV2Directory) {
-            notes += "Hidden keys are skipped, because no list shows names that begin with _. "
+        if !hasHidden, isRoot || found.pairs.keys.contains(where: \.namesV2Directory) {
+            notes += "Hidden keys are skipped, if there are any: this server does not list names "
+            notes += "that begin with _. "
             notes += "Export each by its own path.\n"
         }
         ToolOutput.writeError(notes)

@@ -38,6 +38,8 @@ struct V2UndoKeys: UndoKeys {
         var cause = ""
         /// Whether the member has replaced bytes that are not UTF-8. `node` has 0xFF for each.
         var isLossy = false
+        /// Whether a list includes the hidden nodes.
+        var hasHidden = false
 
         var isDenied: Bool { errorCode == V2UndoKeys.unauthorized }
     }
@@ -49,9 +51,16 @@ struct V2UndoKeys: UndoKeys {
         var hasTTL: [[UInt8]: Bool] = [:]
         var index: UInt64 = 0
         var isLossy = false
+        var hasHidden = false
     }
 
+    /// A request that every member rejects at once, whoever the user is.
+    static let probe = V2HTTPRequest(
+        path: Bytes("/v2/keys/"), query: [("quorum", "?")], isExact: true)
+
     let v3: CommandContext?
+    /// Whether lists ask for the names that begin with `_`, which only etcd-swift shows.
+    var asksForHidden = false
     private let cluster: V2Cluster
     /// The path of the keys, without a trailing slash. It is empty for the root.
     private let path: [UInt8]
@@ -72,9 +81,7 @@ struct V2UndoKeys: UndoKeys {
         self.path = path.array.split(separator: Self.slash).flatMap { [Self.slash] + Array($0) }
         self.isTransfer = isTransfer
         listTimeout = settings.invocation.isGiven("command-timeout") ? .zero : .minutes(1)
-        // Every member rejects this request at once, whoever the user is.
-        let probe = V2HTTPRequest(path: Bytes("/v2/keys/"), query: [("quorum", "?")], isExact: true)
-        let headers = await cluster.choose(by: probe)?.headers
+        let headers = await cluster.choose(by: Self.probe)?.headers
         replacesBytes = headers?.contains(name: V2HTTPRequest.exactHeader) == false
     }
 
@@ -108,7 +115,7 @@ struct V2UndoKeys: UndoKeys {
     }
 
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet {
-        var (keys, isLossy) = try await read(comparedWith: old)
+        var (keys, isLossy, _) = try await read(comparedWith: old)
         // A value that is not the real one must not equal a wanted one by chance.
         for (key, pair) in keys.pairs where isLossy && !pair.value.isUTF8 {
             keys.pairs[key]?.value = Bytes(pair.value.text)
@@ -117,7 +124,9 @@ struct V2UndoKeys: UndoKeys {
     }
 
     /// Like `present`. If `isLossy`, the keys and values that are not UTF-8 are not the real ones.
-    func read(comparedWith old: KeySet) async throws(ToolError) -> (keys: KeySet, isLossy: Bool) {
+    func read(comparedWith old: KeySet) async throws(ToolError)
+        -> (keys: KeySet, isLossy: Bool, hasHidden: Bool)
+    {
         var listing = Listing()
         // The paths to list, each with the keys below it that could be read one by one. Lists omit
         // the names that begin with an underscore.
@@ -143,7 +152,7 @@ struct V2UndoKeys: UndoKeys {
         }
         var keys = select(listing.pairs)
         keys.revision = Int64(clamping: listing.index)
-        return (keys, listing.isLossy)
+        return (keys, listing.isLossy, listing.hasHidden)
     }
 
     /// Returns the paths on the way from `path` to `key` that end with a hidden name.
@@ -182,6 +191,7 @@ struct V2UndoKeys: UndoKeys {
         if let node = reply.node { _ = add(node, expires: expires, to: &listing.pairs, old) }
         if listing.index == 0 { listing.index = reply.index }
         if reply.isLossy { listing.isLossy = true }
+        if reply.hasHidden { listing.hasHidden = true }
         return !reply.isDenied
     }
 
@@ -301,6 +311,7 @@ struct V2UndoKeys: UndoKeys {
         if let value { request.form = [("value", value)] }
         request.isOneShot = method != "GET"
         request.isExact = true
+        request.asksForHidden = asksForHidden
         await cluster.renewDeadline(
             atLeast: query.contains { $0.name == "recursive" } ? listTimeout : .zero)
         do throws(V2Failure) {
@@ -321,7 +332,9 @@ struct V2UndoKeys: UndoKeys {
             guard let response = try V2Response(raw) else {
                 throw V2Failure(message: "client: response body is empty")
             }
-            return Reply(node: response.node, index: response.index, isLossy: marked != nil)
+            return Reply(
+                node: response.node, index: response.index, isLossy: marked != nil,
+                hasHidden: raw.headers.contains(name: V2HTTPRequest.hiddenHeader))
         } catch {
             throw ToolError(error.message)
         }

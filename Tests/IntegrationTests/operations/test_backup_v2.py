@@ -1,0 +1,245 @@
+"""Backups and restores never lose v2 keys silently, and watchers of both APIs notice a restore."""
+
+import hashlib
+import json
+import os
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+
+import harness
+from backup_tools import US, archiving, await_archive, backing_up, metric, put, restore
+from corruption import flip
+from harness import eventually
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags
+from v3_client import Client
+from v3_proxy import Proxy
+from v3_reference import ETCDCTL34
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd's backups have no v2 keys")
+
+
+def save(endpoint, path, *flags, **arguments):
+    return harness.run([US, "snapshot", "save", path, "--endpoints", endpoint, *flags], **arguments)
+
+
+def restore_as_etcd(member, path, *flags):
+    return harness.run([US, "snapshot", "restore", path, "--data-dir", member.data_dir, "--name", member.name,
+                        "--initial-cluster", member.initial_cluster, "--initial-advertise-peer-urls", member.peer,
+                        *flags])
+
+
+def index(member):
+    return int(member.get("/", "?quorum=true").header("X-Etcd-Index"))
+
+
+def write(member, count):
+    """Returns the index of the last write."""
+    return [member.put("/watched", str(number)).json()["node"]["modifiedIndex"] for number in range(count)][-1]
+
+
+def assert_watcher_notices(member, seen):
+    """The watcher gets error 401, lists the keys, and then receives events again."""
+    assert seen < index(member) < 2 ** 31
+    assert member.get("/watched", f"?wait=true&waitIndex={seen + 1}").json()["errorCode"] == 401
+    start = index(member) + 1
+    member.put("/watched", "next")
+    assert member.value("/watched", f"?wait=true&waitIndex={start}") == "next"
+
+
+# MARK: A member without its copy
+
+@pytest.mark.long
+def test_member_without_its_copy(reference, closing, tmp_path):
+    cluster = closing(harness.Cluster(3, flags=["--snapshot-count=50"])).start()
+    leader, (lost, down) = cluster.leader(), cluster.followers()
+    eventually(lambda: leader.cluster_version() >= "3.6", 20, "the cluster version")
+    for number in range(80):
+        leader.put(f"/{number}", "original")
+    eventually(lambda: "saved snapshot to disk" in lost.log() and lost.get("/79").status == 200, 20, "a snapshot")
+    lost.terminate()
+    flip(lost, "database", "original")
+    harness.run([ETCDCTL34, "defrag", "--data-dir", lost.data_dir], environment={"ETCDCTL_API": "3"}, check=True)
+    # Without the third member, the leader cannot send a copy.
+    down.terminate()
+    lost.flags = [*lost.flags, *backing_up(f"file://{tmp_path}/store")]
+    lost.start()
+    eventually(lambda: lost.get("/0").status == 500 and "ready to serve" in lost.current_log(), 20, "the loss")
+
+    path = tmp_path / "backup.db"
+    for endpoint in (lost.client, closing(Proxy(US, [lost.client])).start().client):
+        assert save(endpoint, path).returncode == 0
+        assert "v2 keys:  80" in restore(down, path, "--dry-run").stdout
+        path.unlink()
+    refused = harness.run([ETCDCTL34, "--endpoints", lost.client, "snapshot", "save", path],
+                          environment={"ETCDCTL_API": "3"})
+    assert refused.returncode != 0 and f"would lack the v2 keys; ask {leader.client}" in refused.stderr
+    assert b"would lack the v2 keys" in lost.request("POST", "/v3/maintenance/snapshot", json_body={}).body
+    eventually(lambda: metric(lost, "failures_total") > 0, 20, "a refused scheduled backup")
+    assert not list(tmp_path.glob("store/*.db"))
+
+    leader.terminate()
+    refused = save(lost.client, path, "--command-timeout", "2s")
+    assert refused.returncode != 0 and "would lack the v2 keys" in refused.stderr and not path.exists()
+
+    # Its database is the last resort. A backup with the same content is rejected.
+    lost.terminate()
+    content = Path(lost.data_dir, "member/snap/db").read_bytes()
+    path.write_bytes(content + hashlib.sha256(content).digest())
+    for words in (["--dry-run"], ["--move-aside"]):
+        refused = restore(down, path, *words)
+        assert refused.returncode == 1 and "lacks v2 keys" in refused.stderr
+    assert restore(down, path, "--dry-run", "--skip-checksums").returncode == 0
+    path.write_bytes(content)
+    done = restore(down, path, "--dry-run", "--skip-hash-check")
+    assert done.returncode == 0 and "cannot restore the keys of the v2 API" in done.stderr
+
+
+# MARK: Backups of etcd
+
+def test_save_from_etcd(reference, closing, tmp_path):
+    ca = CA(tmp_path, "authority")
+    pair = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    old = closing(SecureMember("old", reference, tls_flags(ca, pair))).start().wait_ready()
+    path, keys = tmp_path / "backup.db", tmp_path / "backup.db.v2.json"
+    tls = ["--cacert", ca.cert, "--cert", pair.cert, "--key", pair.key]
+    assert save(old.secure, path, *tls).returncode == 0 and not keys.exists()
+    old.put("/app/color", "blue")
+    old.put("/app/session", "x", ttl="600")
+    seen = write(old, 20)
+
+    saved = save(old.secure, path, *tls)
+    assert saved.returncode == 0 and f"v2 keys saved at {keys}" in saved.stdout
+    assert "With a TTL, which import skips: 1" in saved.stderr and "Hidden keys are skipped" in saved.stderr
+    assert keys.stat().st_mode & 0o777 == 0o600
+
+    new = closing(harness.Member("new"))
+    command = f"etcd-swift ctl import --v2 {keys}"
+    assert command in restore(new, path, "--dry-run").stdout
+    assert command in restore_as_etcd(new, path).stderr
+    new.start().wait_ready()
+    harness.run([US, *command.split()[1:], "--endpoints", new.client, "--yes"], check=True)
+    assert new.value("/app/color") == "blue"
+    assert_watcher_notices(new, seen)
+
+    old.put("/binary", b"\xff")
+    partial = harness.run([US, "ctl", "--endpoints", old.client, "snapshot", "save", path])
+    assert partial.returncode == 1 and "the v2 keys are not all saved" in partial.stderr
+    assert save(new.client, path).returncode == 0 and not keys.exists(), "the file belongs to the earlier backup"
+
+
+def test_save_from_etcd_with_v2_users(reference, start, tmp_path):
+    old, path = start(binary=reference), tmp_path / "backup.db"
+    old.put("/secret", "1")
+    for target, body in [("users/root", {"user": "root", "password": "r"}), ("roles/guest", {"role": "guest"}),
+                         ("enable", {})]:
+        assert old.request("PUT", "/v2/auth/" + target, json_body=body).status in (200, 201)
+    denied = save(old.client, path)
+    assert denied.returncode == 1 and "permission denied" in denied.stderr and path.exists()
+    for flags, environment in ((["--user", "root:r"], {}), ([], {"ETCDCTL_USERNAME": "root:r"})):
+        saved = save(old.client, path, *flags, environment=environment)
+        assert saved.returncode == 0 and "users and roles are not saved" in saved.stderr, saved
+        file = Path(f"{path}.v2.json")
+        assert json.loads(file.read_text())["keys"] == [{"key": "/secret", "value": "1"}]
+        file.unlink()
+
+
+def test_save_from_etcd_without_v2(reference, closing, tmp_path):
+    old = closing(harness.Member("old", reference))
+    old.has_v2 = False
+    saved = save(old.start().wait_ready().client, tmp_path / "backup.db")
+    assert saved.returncode == 0 and "v2 " not in saved.stdout + saved.stderr
+    assert os.listdir(tmp_path) == ["backup.db"]
+
+
+# MARK: Watchers
+
+def test_file_restored_for_three_members(closing, tmp_path):
+    cluster = closing(harness.Cluster(3)).start()
+    first, path = cluster.members[0], tmp_path / "backup.db"
+    put(first, 1)
+    write(first, 2)
+    save(first.client, path, check=True)
+    put(first, 20)
+    seen = write(first, 50)
+    for member in cluster.members:
+        member.kill()
+    printed = restore(first, path, "--move-aside").stdout
+    assert "raised by 1000000000" in printed
+    for member in cluster.members[1:]:
+        assert restore(member, *shlex.split(printed.splitlines()[-1])[3:]).returncode == 0
+    cluster.start()
+    for member in cluster.members:
+        with Client(member.client) as client, client.watch("key0", start_revision=23) as stream:
+            assert stream.next().compact_revision == 1_000_000_002
+        assert_watcher_notices(member, seen)
+    eventually(lambda: len({index(member) for member in cluster.members}) == 1, 20, "one index")
+
+
+@pytest.mark.parametrize("keys", [0, 2])
+def test_same_backup_restored_again(start, tmp_path, keys):
+    """Only v2 keys change, so the revision does not show that the restored cluster has run."""
+    member, path = start(), tmp_path / "backup.db"
+    for number in range(keys):
+        member.put(f"/{number}", "kept")
+    save(member.client, path, check=True)
+    for _ in range(3):
+        seen = write(member, 20)
+        member.kill()
+        assert restore(member, path, "--move-aside").returncode == 0
+        assert_watcher_notices(member.start().wait_ready(), seen)
+
+
+def test_restored_for_etcd(reference, start, closing, tmp_path):
+    """Below cluster version 3.6, etcd reads the raised index from the first snapshot."""
+    old, path = start(binary=reference), tmp_path / "backup.db"
+    save(old.client, path, check=True)
+    seen = write(old, 20)
+    new = closing(harness.Member("new", reference))
+    assert restore_as_etcd(new, path).returncode == 0
+    assert_watcher_notices(new.start().wait_ready(), seen)
+
+
+def test_point_in_time(start, tmp_path):
+    member = start(flags=archiving(f"file://{tmp_path}/store"))
+    eventually(lambda: list(tmp_path.glob("store/*.db")), 20, "a backup")
+    write(member, 2)
+    put(member, 2)
+    seen = write(member, 20)
+    put(member, 1)
+    eventually(lambda: list(tmp_path.glob("store/archive-*/*")), 20, "the archive")
+    await_archive(member)
+    member.terminate()
+    assert restore(member, "--move-aside", "--revision", "3").returncode == 0
+    assert member.start().wait_ready().value("/watched") == "1"
+    assert_watcher_notices(member, seen)
+
+
+@pytest.mark.parametrize("how", ["recover", "backup"])
+def test_forced_cluster(start, tmp_path, how):
+    """The data directory lacks the last writes, like that of a member that was behind."""
+    member, copy = start(), tmp_path / "copy"
+    write(member, 2)
+    if how == "backup":
+        harness.run([US, "ctl", "backup", "--data-dir", member.data_dir, "--backup-dir", copy],
+                    environment={"ETCDCTL_API": "2"}, check=True)
+    else:
+        member.terminate()
+        shutil.copytree(member.data_dir, copy)
+        member.start().wait_ready()
+    seen = write(member, 20)
+    member.kill()
+    shutil.rmtree(member.data_dir)
+    shutil.move(copy, member.data_dir)
+    if how == "recover":
+        harness.run([US, "recover", "--data-dir", member.data_dir], check=True)
+    assert member.start(["--force-new-cluster"] * (how == "backup")).wait_ready().value("/watched") == "1"
+    assert_watcher_notices(member, seen)
+    for stop in (member.kill, member.terminate):
+        written = write(member, 1)
+        stop()
+        assert member.start().wait_ready().get("/watched").json()["node"]["modifiedIndex"] == written
+        assert written <= index(member) < written + 10
