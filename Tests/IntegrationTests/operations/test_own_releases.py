@@ -7,7 +7,7 @@ import pytest
 
 import harness
 import recorded_data
-from backup_tools import listed, restored
+from backup_tools import ANY_AGE, listed, restored
 from recovery import assert_recovered
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
@@ -19,7 +19,7 @@ assert RELEASES
 def test_release(release, closing, tmp_path):
     expected = recorded_data.unpack(release, tmp_path)["state"]
     url, key = f"file://{tmp_path}/store", f"--identity-file={tmp_path}/key"
-    rows, done = listed(url, "--check", key)
+    rows, done = listed(url, "--check", key, environment=ANY_AGE)
     assert done.returncode == 0 and rows[-1][0] == "restorable", done
 
     opened = closing(harness.Member("infra0"))

@@ -16,6 +16,8 @@ from v3_client import Client
 
 US = harness.OURS
 BUCKET = "backups"
+# With these variables, the backups of a stopped member are not too old for a check.
+ANY_AGE = {"ETCD_BACKUP_INTERVAL": "876000h"}
 
 
 def content(member, revision=0):

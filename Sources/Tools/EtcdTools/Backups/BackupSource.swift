@@ -85,8 +85,11 @@ struct BackupSource {
             store = try access.store(at: url)
             let files = try await store.files()
             names = files.compactMap { BackupName($0.name) }
-            let line = try Self.line(of: files, in: store.url, access)
+            let own =
+                invocation.text("line").isEmpty ? OwnCluster(access, url: store.url) : .unknown
+            let line = try Self.line(of: files, in: store.url, own, access)
             let archive = try await LineArchive(line, in: store, download)
+            archive.expected = own
             let point = try await Self.point(invocation, in: archive)
             if isShared, point.isLatest || invocation.text("at").hasSuffix(" ago") {
                 try archive.checkEncryption(
@@ -108,29 +111,26 @@ struct BackupSource {
 
     /// Returns the line of `--line`, or else the only one. Without that flag, a drill checks the
     /// line of this machine's member, and a restore of that member takes no other cluster's line.
-    private static func line(of files: [StoredFile], in url: String, _ access: StoreAccess)
-        throws(ToolError) -> BackupLine
-    {
+    private static func line(
+        of files: [StoredFile], in url: String, _ own: OwnCluster, _ access: StoreAccess
+    ) throws(ToolError) -> BackupLine {
         let invocation = access.invocation
         let (id, isDrill) = (invocation.text("line"), invocation.isOn("dry-run"))
-        guard id.isEmpty, let own = access.record, invocation.arguments.isEmpty || own.url == url
-        else {
-            if id.isEmpty, isDrill, invocation.arguments.isEmpty,
-                let root = try? access.local.directory().root,
-                PosixFileSystem().resolved(root) != nil, (try? PosixFileSystem().list(root)) == nil
-            {
-                throw ToolError(
-                    "cannot read the member's backup line in \(root); run as root, or add --line")
-            }
-            return try line(id, of: files, in: url)
-        }
+        if id.isEmpty, isDrill { try OwnCluster.requireReadable(access) }
         // The backups of a cluster that has lost its data are no evidence that the data is safe.
-        if isDrill, !DataLossReport.open(in: files).map(\.line).contains(own.line) {
-            return try line(own.line, of: files, in: url)
+        if isDrill, case .recorded(let record) = own,
+            !DataLossReport.open(in: files).map(\.line).contains(record.line)
+        {
+            return try line(record.line, of: files, in: url)
         }
-        let only = try line("", of: files, in: url)
-        try only.require(cluster: own.cluster, in: url)
-        return only
+        let chosen = try line(id, of: files, in: url)
+        try own.require(chosen, in: url, isCheck: isDrill)
+        return chosen
+    }
+
+    /// Throws if the latest state of a store was chosen, and that is too old to pass a drill.
+    func requireRecent(_ access: StoreAccess) throws(ToolError) {
+        if let choice, choice.point.isLatest { try choice.archive.requireRecent(access) }
     }
 
     private static func point(_ invocation: ToolInvocation, in archive: LineArchive) async throws

@@ -43,21 +43,27 @@ struct SnapshotList {
               etcd-swift snapshot list file:///var/backups/etcd --check
             """,
         flags: [
-            .boolean("check", "Verify every backup, and replay the archive.")
+            .boolean("check", "Verify every backup and the newest one's age; replay the archive."),
+            .text("line", "List only the backup line with this ID.", placeholder: "ID"),
         ] + BackupDownload.flags + StoreAccess.memberFlags)
 
     static let command = ToolCommand(
         use: "list [url]", short: "Lists the backups in a directory or an S3-compatible store",
-        flags: [.boolean("check", "Verify every backup, and replay the archive")]
-            + BackupDownload.flags + StoreAccess.memberFlags,
+        flags: [
+            .boolean("check", "Verify every backup and the newest one's age; replay the archive"),
+            .text("line", "List only the backup line with this ID"),
+        ] + BackupDownload.flags + StoreAccess.memberFlags,
         argumentsMax: 1, body: { try await list($0) })
 
     private(set) var backupRows: [[String]] = []
     private(set) var periodRows: [[String]] = []
     private var verdicts: Set<Verdict> = []
     private let checks: Bool
+    /// Why `--check` fails, although the files may be intact: they are too old, or not this
+    /// cluster's.
+    private var objection: ToolError?
 
-    /// Whether `--check` has found nothing wrong.
+    /// Whether `--check` has found nothing wrong with the files.
     var isFine: Bool { verdicts.allSatisfy(\.isFine) }
 
     init(_ invocation: ToolInvocation) async throws(ToolError) {
@@ -66,25 +72,60 @@ struct SnapshotList {
         if checks { try access.checkDirectories() }
         let store = try access.store()
         let download = try BackupDownload(access, activity: "checking")
-        let lines: [BackupLine]
-        do throws(BackupError) {
-            lines = try await ProgressLine.duringRequest("listing \(store.url)") {
-                () async throws(BackupError) in BackupLine.all(in: try await store.backups())
+        let id = invocation.text("line")
+        if checks, id.isEmpty { try OwnCluster.requireReadable(access) }
+        var archives: [LineArchive] = []
+        do {
+            let files = try await ProgressLine.duringRequest("listing \(store.url)") {
+                () async throws(BackupError) in try await store.files()
             }
+            let lines =
+                id.isEmpty
+                ? BackupLine.all(in: files.compactMap(StoredBackup.init))
+                : [try BackupSource.line(id, of: files, in: store.url)]
+            let moves = files.compactMap { DataMove($0.name) }
             for line in lines.sorted(by: { $0.newest.name.time < $1.newest.name.time }) {
-                await add(try LineArchive(line, in: store, download))
+                let archive = try await LineArchive(line, in: store, download)
+                await add(archive, moves: moves.filter { $0.line == line.id })
+                archives.append(archive)
             }
         } catch {
-            throw ToolError("\(error)")
+            throw error as? ToolError ?? ToolError("\(error)")
         }
         backupRows.sort { $0[0] < $1[0] }
-        if lines.isEmpty {
-            report("there are no backups", ["url": store.url])
-        } else if let own = access.record, own.url == store.url,
-            !lines.contains(where: { $0.id == own.line })
-        {
-            report("there are no backups of this machine's cluster", ["line": own.line])
+        if archives.isEmpty { report("there are no backups", ["url": store.url]) }
+        if archives.isEmpty || !checks && access.record == nil { return }
+        do throws(ToolError) {
+            let own = id.isEmpty ? OwnCluster(access, url: store.url) : .unknown
+            let archive = try Self.archive(of: own, among: archives)
+            if checks { try archive.requireRecent(access) }
+        } catch {
+            if checks { objection = error } else { ToolOutput.note(error.message, level: "warn") }
         }
+    }
+
+    /// Returns the line of this machine's cluster. On another machine, returns the newest line,
+    /// because the others may have ended with a restore.
+    ///
+    /// - Parameter archives: not empty, and sorted by the time of their newest backups.
+    private static func archive(of own: OwnCluster, among archives: [LineArchive])
+        throws(ToolError) -> LineArchive
+    {
+        let newest = archives[archives.count - 1]
+        let url = newest.store.url
+        if case .recorded(let record) = own {
+            if let found = archives.first(where: { $0.line.id == record.line }) { return found }
+            throw ToolError(
+                "there are no backups of this machine's cluster, whose line is \(record.line); to "
+                    + "check another line, add for example --line \(newest.line.id)")
+        }
+        let fitting = archives.last {
+            own.hasID(of: $0.line) || own.hasPeer(among: $0.peerURLs)
+        }
+        let archive = fitting ?? newest
+        try own.require(archive.line, in: url, isCheck: true)
+        try own.require(archive.line, in: url, saved: archive.peerURLs)
+        return archive
     }
 
     private static func list(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
@@ -106,6 +147,7 @@ struct SnapshotList {
         if list.verdicts.contains(.unchanged), !invocation.isGiven("identity-file") {
             ToolOutput.note("to check the content of encrypted backups, give --identity-file")
         }
+        if let objection = list.objection { throw objection }
         return list.isFine ? 0 : ToolExit.failure
     }
 
@@ -115,11 +157,24 @@ struct SnapshotList {
         if checks { verdicts.insert(.damaged) }
     }
 
-    private mutating func add(_ archive: LineArchive) async {
-        // Segments before the oldest backup are what the retention has yet to delete.
-        let periods = archive.periods.drop(while: \.backups.isEmpty)
-        for (position, period) in zip(periods.indices, periods) {
-            await checkGap(before: period, after: periods[..<position], in: archive)
+    private mutating func add(_ archive: LineArchive, moves: [DataMove]) async {
+        // Segments before the oldest backup are what the retention has yet to delete. Those that
+        // stay for a move may have belonged to a later backup, which has expired.
+        let periods = archive.periods.drop(while: \.backups.isEmpty).filter { period in
+            !period.backups.isEmpty
+                || !moves.contains { $0.index <= period.start && period.end <= $0.end }
+        }
+        let kept = DataMove.kept(by: moves, of: archive.line.backups)
+        for backup in archive.line.backups
+        where moves.contains(where: { $0.follows(backup.name) }) {
+            ToolOutput.note(
+                "the data has moved or was copied after this backup", ["name": backup.file.name])
+        }
+        for (position, period) in periods.enumerated() {
+            // The retention leaves a gap after the backups that stay for a move.
+            if periods[..<position].last?.backups.last.map(kept.contains) != true {
+                await checkGap(before: period, after: periods[..<position], in: archive)
+            }
             await add(period, of: archive)
         }
     }

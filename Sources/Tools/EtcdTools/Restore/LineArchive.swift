@@ -5,6 +5,7 @@ import EtcdBackup
 import EtcdBackupPolicy
 import EtcdDataDirectory
 import EtcdMVCC
+import EtcdMembership
 import EtcdStateMachine
 import EtcdToolSupport
 import Raft
@@ -45,6 +46,10 @@ final class LineArchive {
     let isClosed: Bool
     /// The segments that have been read, and were intact.
     private(set) var verified: Set<SegmentName> = []
+    /// The cluster whose backups `reach` accepts.
+    var expected = OwnCluster.unknown
+    /// The peer URLs of the members in the backups that have been fetched.
+    private(set) var peerURLs: Set<String> = []
     /// The index from which all files must be encrypted; `nil` if none must.
     private let encryptedFrom: UInt64?
     /// The number of entries in the longest segment.
@@ -100,6 +105,7 @@ final class LineArchive {
             do {
                 var origin = Origin(store: store.url, backup: backup.name)
                 let (index, revision) = try await fetch(backup, to: path)
+                try expected.require(line, in: store.url, saved: peerURLs)
                 let distance = point.goal.distance(index: index, revision: revision)
                 if distance > 0 {
                     origin.last = try await replay(onto: path, after: index, until: point.goal)
@@ -134,6 +140,8 @@ final class LineArchive {
                 "\(url) has the content of an older backup, or of another backup line",
                 kind: .corrupted)
         }
+        let members = DatabaseRecords.membership(in: backend, otherwise: Cluster()).members
+        peerURLs.formUnion(members.flatMap(\.peerURLs))
         return (index, revision)
     }
 
