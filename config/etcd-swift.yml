@@ -288,7 +288,8 @@ backup-retention: '168'
 # Time between uploads of Raft entries for point-in-time recovery, such as 10s. 0 turns them off.
 backup-archive-interval: 0s
 
-# Public age keys (age1...) to encrypt backups to, comma separated. Empty turns encryption off.
+# Public age keys (age1...) to encrypt backups to, comma separated. To end the encryption, also
+# change the backup URL.
 backup-recipients: ''
 
 # URL of the S3-compatible store. If empty, AWS_ENDPOINT_URL or Amazon S3 is used.

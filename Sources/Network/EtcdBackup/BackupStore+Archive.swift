@@ -85,10 +85,14 @@ extension BackupStore {
     }
 
     /// Deletes the segments of a line that have no entry after `index`, oldest first.
-    package func removeSegments(of line: String, through index: UInt64) async throws(BackupError) {
+    ///
+    /// - Parameter kept: the segments that end at or before this index stay.
+    package func removeSegments(of line: String, after kept: UInt64 = 0, through index: UInt64)
+        async throws(BackupError)
+    {
         let end = index < .max ? SegmentName.prefix(line, last: index + 1) : nil
         for file in try await list(prefix: SegmentName.folder(line), after: nil, before: end)
-        where SegmentName(file.name) != nil {
+        where SegmentName(file.name)?.last ?? 0 > kept {
             try await remove(file.name)
         }
     }

@@ -14,7 +14,7 @@ package struct BackupTask {
         /// Returns the member's position in the order in which voters try to make the backup, and
         /// the number of voters. Returns `nil` if the member must not make backups now.
         package let slot: @Sendable () -> (position: Int, voters: Int)?
-        /// Returns the members that the alarm CORRUPT names; 0 stands for all members.
+        /// Returns the members whose keys may be wrong; 0 stands for all members.
         package let suspects: @Sendable () -> [UInt64]
         /// Returns the member's lineage, index and revision, after it has applied all writes that
         /// were acknowledged before.
@@ -36,6 +36,18 @@ package struct BackupTask {
             self.propose = propose
             self.lineage = lineage
             self.open = open
+        }
+    }
+
+    /// A move of the member's data that the store does not know yet.
+    package struct Move: Sendable {
+        let kind: DataMove.Kind
+        /// Records the new place, so that the next startup does not count as a move.
+        let settle: @Sendable () async throws -> Void
+
+        package init(_ kind: DataMove.Kind, settle: @escaping @Sendable () async throws -> Void) {
+            self.kind = kind
+            self.settle = settle
         }
     }
 
@@ -71,23 +83,26 @@ package struct BackupTask {
     private let store: any BackupStore
     private let recipients: [AgeKey]
     private let member: Member
+    private let move: Move?
     private let clock: any Clock
     private let logger: Logger
 
     package init(
         _ settings: BackupSettings, store: any BackupStore, member: Member, metrics: BackupMetrics,
-        archive: ArchiveStatus? = nil, clock: any Clock, logger: Logger
+        archive: ArchiveStatus? = nil, move: Move? = nil, clock: any Clock, logger: Logger
     ) {
         procedure = BackupProcedure(
             BackupProcedure.Settings(
                 url: store.url, intervalNanoseconds: settings.intervalNanoseconds,
-                retention: BackupSchedule.Retention(settings.retention)),
+                retention: BackupSchedule.Retention(settings.retention),
+                encrypts: !settings.recipients.isEmpty, move: move?.kind),
             metrics: metrics, archive: archive,
             random: RandomSource(seed: .random(in: 0 ... .max)), clock: clock, logger: logger,
             slot: member.slot, suspects: member.suspects)
         self.store = store
         recipients = settings.recipients
         self.member = member
+        self.move = move
         self.clock = clock
         self.logger = logger
     }
@@ -118,7 +133,16 @@ package struct BackupTask {
         _ query: BackupProcedure.Query, _ pin: inout Pin?
     ) async throws -> BackupProcedure.Event? {
         switch query {
-        case .list: return .backups(try await store.backups())
+        case .list:
+            let files = try await store.files()
+            return .backups(
+                files.compactMap(StoredBackup.init), moves: files.compactMap { DataMove($0.name) })
+        case .saveMove(let record):
+            if let record {
+                try await store.write("\(record)", text: "The last backups before a move stay.\n")
+            }
+            try await move?.settle()
+            return .done
         case .readLineage: return .lineage(try await member.lineage())
         case .openDatabase:
             let opened: BackupImage
@@ -156,8 +180,8 @@ package struct BackupTask {
         case .remove(let file):
             try await store.remove(file)
             return .done
-        case .removeSegments(let oldest):
-            try await store.removeSegments(of: oldest.line, through: oldest.index)
+        case .removeSegments(let next, let end):
+            try await store.removeSegments(of: next.line, after: end, through: next.index)
             return .done
         case .propose(let branch):
             member.propose(branch)

@@ -16,6 +16,11 @@ package struct BackupError: Error, Sendable, Hashable, CustomStringConvertible {
         case other
     }
 
+    /// Why a member without recipients adds nothing to the store.
+    static let missingRecipients = BackupError(
+        "the backups are encrypted, but this member lacks --backup-recipients; give it the public "
+            + "keys, or see backup.md#end-the-encryption", kind: .unencrypted)
+
     package let description: String
     package let kind: Kind
 

@@ -22,6 +22,14 @@ struct BackupInventory: Sendable {
     }
     /// The ID of that line.
     private(set) var line = ""
+    /// The moves of that line whose backups stay, and the others.
+    private var moves: [DataMove] = []
+    private var formerMoves: [DataMove] = []
+    /// The move of this member's data, until it is saved. It has no record until the line has been
+    /// listed with a backup.
+    private(set) var unsavedMove: (kind: DataMove.Kind, record: DataMove?)?
+    /// The backups that stay because of `moves`, whatever the retention and the space.
+    private(set) var kept: Set<StoredBackup> = []
     var earlyDeletions = EarlyDeletions()
     /// Whether backups were deleted early since the last completed interval.
     private var isStoreFull = false
@@ -42,14 +50,15 @@ struct BackupInventory: Sendable {
         self.settings = settings
         self.metrics = metrics
         self.logger = logger
+        unsavedMove = settings.move.map { ($0, nil) }
     }
 
     /// Replaces the inventory with a new listing of the store, and reports what has changed.
     mutating func update(
-        _ backups: [StoredBackup], line: BackupLine?, others: [BackupLine],
-        _ lineage: BackupLineage,
-        at now: WallTime
+        _ backups: [StoredBackup], line: BackupLine?, others: [BackupLine], _ allMoves: [DataMove],
+        _ lineage: BackupLineage, at now: WallTime
     ) {
+        updateMoves(allMoves, line?.backups ?? [], lineage)
         reportMissing(from: backups, line: line, at: now)
         reportOthers(others, lineage)
         liveLines = liveLines.filter { now < $0.value.advanced(bySeconds: 86_400) }
@@ -80,10 +89,10 @@ struct BackupInventory: Sendable {
     }
 
     /// Updates the metrics when an interval has got its backup. Forgets the corrupted and missing
-    /// backups that precede the oldest one of the line.
+    /// backups that precede the oldest one within the retention.
     mutating func noteCompletion() {
-        let oldest = own.first?.name.index ?? 0
-        lost = lost.filter { $0.index >= oldest }
+        let oldest = own.first { !kept.contains($0) }?.name.index ?? 0
+        lost = lost.filter { name in name.index >= oldest || kept.contains { $0.name == name } }
         metrics.note(newest: own.last)
         metrics.update {
             $0.consecutiveFailures = 0
@@ -91,6 +100,35 @@ struct BackupInventory: Sendable {
             $0.isStoreFull = isStoreFull
         }
         isStoreFull = false
+    }
+
+    // MARK: Moves
+
+    private mutating func updateMoves(
+        _ listed: [DataMove], _ backups: [StoredBackup], _ lineage: BackupLineage
+    ) {
+        var all = listed.filter { $0.line == lineage.line }
+        if let move = unsavedMove, move.record == nil, let last = backups.last?.name {
+            unsavedMove?.record = DataMove(move.kind, of: lineage, after: last, earlier: all)
+            logger.warning(
+                "the data has moved or was copied; keeping the last backups from before",
+                metadata: [
+                    "url": "\(settings.url)/\(last)", "see": "backup.md#a-copy-of-a-data-directory",
+                ])
+        }
+        if let own = unsavedMove?.record, own.line == lineage.line, !all.contains(own) {
+            all.append(own)
+        }
+        moves = DataMove.counting(all)
+        formerMoves = all.filter { !moves.contains($0) }
+        kept = DataMove.kept(by: moves, of: backups)
+    }
+
+    /// Records the result of saving `unsavedMove`. After an error, as in a full store, this member
+    /// alone respects the move until a later attempt has saved it.
+    mutating func noteSavedMove(error: BackupError?) {
+        guard let error else { return unsavedMove = nil }
+        logger.warning("cannot record the move of the data", metadata: ["error": "\(error)"])
     }
 
     // MARK: Deleting
@@ -102,7 +140,29 @@ struct BackupInventory: Sendable {
         let expired = Set(settings.retention.expired(intact, by: settings.schedule, at: now))
         if expired.isEmpty { return [] }
         let older = Set(own.prefix { lost.contains($0.name) || expired.contains($0) })
-        return own.filter { expired.contains($0) || older.contains($0) }
+        return own.filter {
+            (expired.contains($0) || older.contains($0))
+                && (!kept.contains($0) || lost.contains($0.name))
+        }
+    }
+
+    /// Returns the part of the archive that the deletion of a backup has made useless: from the end
+    /// of an earlier move, or from 0, to the next backup. `nil` if an earlier backup needs it.
+    func unusedSegments(after deleted: StoredBackup) -> (next: BackupName, end: UInt64)? {
+        let earlier = own.prefix { $0.order < deleted.order }
+        guard earlier.allSatisfy(kept.contains), earlier.count < own.count else { return nil }
+        let ends = moves.filter { !earlier.isEmpty && $0.index <= deleted.name.index }.map(\.end)
+        return (own[earlier.count].name, ends.max() ?? 0)
+    }
+
+    /// Returns a move whose record can be deleted, and forgets it. A record beyond the limits stays
+    /// while it alone explains the gap in the archive after its backup.
+    mutating func takeObsoleteMove() -> DataMove? {
+        let place = formerMoves.firstIndex { former in
+            guard let backup = own.first(where: { former.follows($0.name) }) else { return true }
+            return moves.contains { $0.follows(backup.name) }
+        }
+        return place.map { formerMoves.remove(at: $0) }
     }
 
     mutating func noteEarlyDeletion(count: Int) {
@@ -147,17 +207,22 @@ struct BackupInventory: Sendable {
             $0.backups.count > keptCount(of: $0) && liveLines[$0.id] == nil
         }
         guard let line = lines.min(by: { $0.newest.name.time < $1.newest.name.time }) else {
-            return "add space"
+            let later = own.reversed().prefix { !kept.contains($0) }.count
+            let count = max(BackupSchedule.Retention.minimum, later)
+            if count >= own.count { return "add space" }
+            return "add space, or, if this cluster is no copy, delete its backups from before its "
+                + "data moved: etcd-swift snapshot remove \(settings.url) --line \(self.line) "
+                + "--keep \(count)"
         }
-        let kept = keptCount(of: line)
+        let keep = keptCount(of: line)
         let warning = linesAhead.contains(line.id) ? " with writes that this cluster lacks" : ""
-        let count = line.backups.count - kept
+        let count = line.backups.count - keep
         return
             "add space, or, if no cluster uses "
             + (count == 1 ? "it, delete 1 backup " : "them, delete \(count) backups ")
             + "of another backup line\(warning) (its newest backup is "
             + "\(line.newest.name)): etcd-swift snapshot remove \(settings.url) --line \(line.id)"
-            + (kept > 0 ? " --keep 1" : "")
+            + (keep > 0 ? " --keep 1" : "")
     }
 
     // MARK: Checks
@@ -196,7 +261,8 @@ struct BackupInventory: Sendable {
         let explained = Set(backups).union(expired)
         // If the retention does not fit, another member may have deleted the oldest backups early.
         let early = promised == nil ? [] : all.dropLast(BackupSchedule.Retention.minimum)
-        let deleted = early.prefix { $0.name != line?.backups[0].name }.count
+        let oldest = line?.backups.first { !kept.contains($0) }?.name
+        let deleted = early.prefix { $0.name != oldest }.count
         for backup in all.dropFirst(deleted) where !explained.contains(backup) {
             report(
                 backup, "an earlier backup is missing or has another size",

@@ -25,6 +25,31 @@ package struct BackupLine: Sendable {
         return !earlier.isEmpty && earlier.allSatisfy { $0 < begin }
     }
 
+    /// Returns the nanoseconds between the last two backups, as an estimate of the backup interval
+    /// of a twin with other settings. Returns 0 if there are fewer than two backups, or if the next
+    /// one is already overdue by that estimate.
+    func lastInterval(at now: WallTime) -> Int64 {
+        let times = backups.suffix(2).map(\.name.time.unixNanoseconds)
+        guard times.count == 2 else { return 0 }
+        let interval = times[1] - times[0]
+        return now.unixNanoseconds - times[1] <= interval ? interval : 0
+    }
+
+    /// The backup interval, as the last backups show it: the median of their distances. Only two
+    /// backups of one process count, because several members may make one in the same interval.
+    /// Without such a pair, it is at least an hour, the default.
+    package var estimatedIntervalNanoseconds: Int64 {
+        let pairs = zip(backups, backups.dropFirst()).map {
+            (
+                distance: $1.name.time.unixNanoseconds - $0.name.time.unixNanoseconds,
+                isRegular: $0.name.writer == $1.name.writer
+            )
+        }
+        let distances = pairs.filter { $0.isRegular && $0.distance > 0 }.suffix(5).map(\.distance)
+        if distances.isEmpty { return max(3_600_000_000_000, pairs.last?.distance ?? 0) }
+        return distances.sorted()[distances.count / 2]
+    }
+
     /// Groups backups into lines, sorted by the ID of the line.
     package static func all(in backups: [StoredBackup]) -> [BackupLine] {
         Dictionary(grouping: backups, by: \.name.line).sorted { $0.key < $1.key }.map {
@@ -89,6 +114,17 @@ package struct BackupLineage: Sendable {
     /// member.
     func isBehind(_ name: BackupName) -> Bool {
         name.cluster == clusterText && name.revision > revision
+    }
+
+    /// Returns whether this cluster's backups must be encrypted, because its line has an encrypted
+    /// one. A line without backups follows the last line that may have had the cluster's data: one
+    /// with its ID, or, after a restore, any.
+    func needsEncryption(in backups: [StoredBackup]) -> Bool {
+        let names = backups.map(\.name)
+        let related = names.filter { $0.cluster == clusterText }
+        let last = (related.isEmpty && !beganEmpty ? names : related).max { $0.time < $1.time }
+        let model = names.contains { $0.line == line } ? line : last?.line
+        return names.contains { $0.line == model && $0.isEncrypted }
     }
 
     /// Returns the name of a backup of this state.

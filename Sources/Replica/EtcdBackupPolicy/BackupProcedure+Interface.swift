@@ -8,8 +8,17 @@ extension BackupProcedure {
         package let url: String
         let schedule: BackupSchedule
         let retention: BackupSchedule.Retention
+        /// Whether this member has `--backup-recipients`.
+        let encrypts: Bool
+        /// How the member's data has moved since it last ran; `nil` if it has not.
+        let move: DataMove.Kind?
 
-        package init(url: String, intervalNanoseconds: Int64, retention: BackupSchedule.Retention) {
+        package init(
+            url: String, intervalNanoseconds: Int64, retention: BackupSchedule.Retention,
+            encrypts: Bool = false, move: DataMove.Kind? = nil
+        ) {
+            self.encrypts = encrypts
+            self.move = move
             self.url = url
             schedule = BackupSchedule(intervalNanoseconds: intervalNanoseconds)
             self.retention = retention
@@ -18,7 +27,7 @@ extension BackupProcedure {
 
     /// An operation that the procedure asks its caller to execute.
     package enum Query: Sendable {
-        /// List the backups in the store. Response: `backups`.
+        /// List the backups and the moves in the store. Response: `backups`.
         case list
         /// Read the member's lineage, index and revision, after it has applied all writes that were
         /// acknowledged before. Response: `lineage`.
@@ -36,10 +45,14 @@ extension BackupProcedure {
         case reclaimSpace
         /// List the archive of a line, oldest first. Response: `segments`.
         case listSegments(line: String)
-        /// Delete a backup. Response: `done`.
+        /// Save the record of this member's move, if its line has backups. Then record the new
+        /// place in the data directory. Response: `done`.
+        case saveMove(DataMove?)
+        /// Delete a backup, or the record of a move. Response: `done`.
         case remove(StoredFile)
-        /// Delete the archive segments that have no entry after this backup. Response: `done`.
-        case removeSegments(before: BackupName)
+        /// Delete the archive segments that have no entry after this backup, except those that end
+        /// at or before the index `after`. Response: `done`.
+        case removeSegments(before: BackupName, after: UInt64)
         /// Propose a new branch to Raft, which begins a new backup line. No response.
         case propose(LineageBranch)
     }
@@ -47,7 +60,7 @@ extension BackupProcedure {
     package enum Event: ProcedureEvent {
         case wake
         case done
-        case backups([StoredBackup])
+        case backups([StoredBackup], moves: [DataMove] = [])
         case lineage(BackupLineage)
         /// The size that the backup will have, and the corruption that was found in the database.
         case opened(size: Int, corruption: [String])
@@ -72,7 +85,10 @@ extension BackupProcedure {
         case idle, listing
         /// Measuring the space between two backups.
         case watching
-        case readingLineage([StoredBackup])
+        case readingLineage([StoredBackup], [DataMove])
+        /// Afterwards, this member may make a backup with this name.
+        case savingMove(BackupName, member: UInt64)
+        case removingMove
         /// Verifying the newest backup. If it is not intact, this member makes a new backup, with
         /// the name in `otherwise`.
         case checkingNewest(StoredBackup, otherwise: BackupName, member: UInt64)

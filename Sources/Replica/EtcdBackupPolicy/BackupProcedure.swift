@@ -67,13 +67,16 @@ package struct BackupProcedure: Procedure {
     private var hasOwnBackup = false
     /// When to look for room again, after the archive has got none.
     private var searchAt = Instant(nanoseconds: 0)
-    /// The members under the alarm CORRUPT at the last attempt, so that each change is logged once.
+    /// Whether the last attempt found that only encrypted backups may be added.
+    private var needsEncryption = false
+    /// The suspects at the last attempt, so that each change is logged once.
     private var reportedSuspects: [UInt64] = []
     private var idleReason = ""
 
     /// - Parameters:
     ///   - slot: returns the member's position and the number of voters; `nil` if it has no slot.
-    ///   - suspects: returns the members that the alarm CORRUPT names; 0 stands for all of them.
+    ///   - suspects: returns the members whose keys may be wrong, according to the alarm CORRUPT or
+    ///     a comparison of the members; 0 stands for all of them.
     package init(
         _ settings: Settings, metrics: BackupMetrics, archive: ArchiveStatus? = nil,
         random: RandomSource, clock: any Clock,
@@ -102,12 +105,18 @@ package struct BackupProcedure: Procedure {
         switch (phase, event) {
         case (_, .wake):
             return beginAttempt()
-        case (.listing, .backups(let backups)):
+        case (.listing, .backups(let backups, let moves)):
             // Read the lineage after the list, so that it is not older than any listed backup of
             // this cluster.
-            return request(.readLineage, .readingLineage(backups))
-        case (.readingLineage(let backups), .lineage(let lineage)):
-            return examine(backups, lineage)
+            return request(.readLineage, .readingLineage(backups, moves))
+        case (.readingLineage(let backups, let moves), .lineage(let lineage)):
+            return examine(backups, moves, lineage)
+        case (.savingMove(let name, let member), _):
+            inventory.noteSavedMove(error: error)
+            return checkNewest(otherwise: name, member: member)
+        case (.removingMove, _):
+            if let error { inventory.noteRefusal(error) }
+            return remove([], for: nil)
         case (.checkingNewest(let newest, let name, let member), _):
             inventory.noteCheck(of: newest, error: error)
             guard error == nil else { return open(name, of: member) }
@@ -139,7 +148,7 @@ package struct BackupProcedure: Procedure {
             guard let search = assess(space, for: draft) else { return proceed(draft) }
             return request(.listSegments(line: inventory.line), .listingSegments(search, draft))
         case (.listingSegments(var search, let draft), .segments(let segments)):
-            search.add(inventory.own, segments)
+            search.add(inventory.own, segments, except: inventory.kept)
             inventory.checkRetention(search)
             return makeRoom(search, for: draft)
         case (.checkingMinimum(let backup, var search, let draft), _):
@@ -154,13 +163,12 @@ package struct BackupProcedure: Procedure {
             inventory.earlyDeletions = EarlyDeletions()
             return fail("the store is full, and an old backup cannot be deleted: \(failure)")
         case (.removing(let backup, let rest, let draft), _):
-            let wasOldest = backup == inventory.own.first
             inventory.noteDeletion(of: backup, error: error)
-            guard error == nil, wasOldest, let oldest = inventory.own.first else {
+            guard error == nil, let (next, end) = inventory.unusedSegments(after: backup) else {
                 return remove(rest, for: draft)
             }
             return request(
-                .removeSegments(before: oldest.name), .removingSegments(rest: rest, draft))
+                .removeSegments(before: next, after: end), .removingSegments(rest: rest, draft))
         case (.removingSegments(let rest, let draft), _):
             if let error { inventory.noteRefusal(error) }
             return remove(rest, for: draft)
@@ -266,14 +274,17 @@ package struct BackupProcedure: Procedure {
 
     /// Decides, from the backups in the store, whether to begin a new backup line, to verify the
     /// existing backup of this interval, or to make a backup.
-    private mutating func examine(_ backups: [StoredBackup], _ lineage: BackupLineage) -> Step {
+    private mutating func examine(
+        _ backups: [StoredBackup], _ moves: [DataMove], _ lineage: BackupLineage
+    ) -> Step {
         let lines = BackupLine.all(in: backups)
         let line = lines.first { $0.id == lineage.line }
         let name = lineage.name(at: attempt.time, process: process)
         let names = line?.backups.map(\.name) ?? []
         let inherited = self.inherited ?? Set(backups.map(\.name))
         if self.inherited == nil {
-            let interval = max(schedule.intervalNanoseconds, interval(of: names))
+            let interval = max(
+                schedule.intervalNanoseconds, line?.lastInterval(at: attempt.time) ?? 0)
             expectOriginal(within: 2 * UInt64(interval))
         }
         self.inherited = inherited
@@ -291,15 +302,28 @@ package struct BackupProcedure: Procedure {
         if completed == nil, inventory.own.isEmpty {
             metrics.note(newest: line?.backups.last { $0.name.time < start })
         }
-        inventory.update(backups, line: line, others: others, lineage, at: attempt.time)
+        needsEncryption = lineage.needsEncryption(in: backups)
+        inventory.update(backups, line: line, others: others, moves, lineage, at: attempt.time)
+        guard let move = inventory.unsavedMove else {
+            return checkNewest(otherwise: name, member: lineage.member)
+        }
+        return request(.saveMove(move.record), .savingMove(name, member: lineage.member))
+    }
+
+    /// Verifies the backup of this interval if there is a usable one, and otherwise makes it.
+    private mutating func checkNewest(otherwise name: BackupName, member: UInt64) -> Step {
         guard isTurn else { return request(.measure, .measuring(nil)) }
-        guard let newest = line?.newest, schedule.start(of: newest.name.time) == start,
-            newest.name.index >= requiredIndex ?? 0, !isSuspect(newest), !hasTwin
-        else { return open(name, of: lineage.member) }
+        // A member without recipients stops only when it finds an encrypted backup, so a plain one
+        // must not keep the others from making that.
+        guard let newest = inventory.own.last,
+            schedule.start(of: newest.name.time) == schedule.start(of: attempt.time),
+            newest.name.index >= requiredIndex ?? 0, !isSuspect(newest), !hasTwin,
+            newest.name.isEncrypted || !settings.encrypts
+        else { return open(name, of: member) }
         // The member that made this backup may have stopped before verifying it, or may have failed
         // to delete it after a failed verification.
         return request(
-            .check(newest.file), .checkingNewest(newest, otherwise: name, member: lineage.member))
+            .check(newest.file), .checkingNewest(newest, otherwise: name, member: member))
     }
 
     /// Begins a new backup line: proposes a branch to Raft, and schedules a retry for when the
@@ -324,24 +348,14 @@ package struct BackupProcedure: Procedure {
         return sleepBriefly()
     }
 
-    /// Returns the nanoseconds between the last two backups of a line, as an estimate of the backup
-    /// interval of a twin with other settings. Returns 0 if there are fewer than two backups, or if
-    /// the next one is already overdue by that estimate.
-    private func interval(of names: [BackupName]) -> Int64 {
-        let times = names.suffix(2).map(\.time.unixNanoseconds)
-        guard times.count == 2 else { return 0 }
-        let interval = times[1] - times[0]
-        return attempt.time.unixNanoseconds - times[1] <= interval ? interval : 0
-    }
-
     private mutating func expectOriginal(within nanoseconds: UInt64) {
         aloneAt = min(aloneAt, now.monotonic.advanced(byNanoseconds: nanoseconds))
     }
 
     // MARK: Corruption
 
-    /// Logs a new alarm CORRUPT. The backup of this interval may come from a corrupted member, so
-    /// the interval no longer counts as completed.
+    /// Logs new suspects. The backup of this interval may come from one of them, so the interval no
+    /// longer counts as completed.
     private mutating func noteSuspects() {
         let suspects = self.suspects()
         if suspects == reportedSuspects { return }
@@ -360,15 +374,21 @@ package struct BackupProcedure: Procedure {
         suspects().contains { backup.name.isMade(by: $0) }
     }
 
-    /// Whether backups may be deleted. False during the alarm CORRUPT, because the older backups
-    /// may be the only correct ones. Also false while they may belong to a twin.
+    /// Whether backups may be deleted. False while the alarm CORRUPT or a comparison of the members
+    /// names a suspect, because the older backups may be the only correct ones. Also false while
+    /// they may belong to a twin.
     private var mayRemove: Bool { suspects().isEmpty && isAlone && !hasTwin }
 
     // MARK: Saving
 
     private mutating func open(_ name: BackupName, of member: UInt64) -> Step {
         if suspects().contains(where: { $0 == 0 || $0 == member }) {
-            return fail("the alarm CORRUPT says that this member's keys may be wrong")
+            return fail(
+                "the alarm CORRUPT or a comparison of the members says that this member's keys may "
+                    + "be wrong")
+        }
+        if !settings.encrypts, needsEncryption || archive?.isEncrypted == true {
+            return fail(BackupError.missingRecipients.description)
         }
         expectOriginal(within: Self.backupNanosecondsMax)
         hasOwnBackup = true
@@ -451,7 +471,7 @@ package struct BackupProcedure: Procedure {
             }
             inventory.earlyDeletions = then
             inventory.noteEarlyDeletion(count: count)
-            return remove(inventory.own.prefix(count), for: draft)
+            return remove(search.oldest(count)[...], for: draft)
         default:
             inventory.earlyDeletions.waitsUntil = nil
             return fail(
@@ -460,7 +480,12 @@ package struct BackupProcedure: Procedure {
     }
 
     private mutating func remove(_ backups: ArraySlice<StoredBackup>, for draft: Draft?) -> Step {
-        guard let backup = backups.first, mayRemove else { return proceed(draft) }
-        return request(.remove(backup.file), .removing(backup, rest: backups.dropFirst(), draft))
+        guard mayRemove else { return proceed(draft) }
+        if let backup = backups.first {
+            return request(
+                .remove(backup.file), .removing(backup, rest: backups.dropFirst(), draft))
+        }
+        guard draft == nil, let move = inventory.takeObsoleteMove() else { return proceed(draft) }
+        return request(.remove(StoredFile(name: move.description, size: 0)), .removingMove)
     }
 }

@@ -81,15 +81,26 @@ struct RoomSearch: Sendable {
     }
 
     /// Adds the files of the member's line. Both lists are sorted, oldest first.
-    mutating func add(_ own: [StoredBackup], _ segments: [StoredSegment]) {
+    ///
+    /// - Parameter kept: backups that must not be deleted, however old they are.
+    mutating func add(
+        _ own: [StoredBackup], _ segments: [StoredSegment], except kept: Set<StoredBackup>
+    ) {
         var rest = segments[...]
         backups = zip(own, own.dropFirst().map(\.name.index) + [.max]).map { backup, next in
             let later = rest.prefix { $0.name.last <= next }
             rest = rest[later.endIndex...]
             return (backup, later.reduce(0) { $0 + BackupSpace.allocated($1.file.size) })
         }
-        candidates = max(0, own.count - BackupSchedule.Retention.minimum)
+        let older = backups.dropLast(BackupSchedule.Retention.minimum).filter {
+            !kept.contains($0.backup)
+        }
+        backups = older + backups.suffix(BackupSchedule.Retention.minimum)
+        candidates = older.count
     }
+
+    /// Returns the backups that `Verdict.delete` means.
+    func oldest(_ count: Int) -> [StoredBackup] { backups.prefix(count).map(\.backup) }
 
     /// The next backup to verify before a deletion; `nil` if enough intact ones remain.
     var unverified: StoredBackup? {

@@ -11,8 +11,8 @@ import pytest
 
 import examples
 import harness
-from backup_tools import (US, assert_restored, await_backups, backing_up, configuration, content, listed, metric,
-                          new_key, put, restore)
+from backup_tools import (ANY_AGE, US, assert_restored, await_backups, backing_up, configuration, content, listed,
+                          metric, new_key, put, restore)
 from diagnosis import diagnose
 from harness import eventually
 from v3_client import Client
@@ -179,7 +179,7 @@ def test_keys(start, tmp_path, monkeypatch):
         assert {value for _, value, _ in content(member)} == {b"confidential"}
     member.kill()
     for files, result, code in (([], "unchanged", 0), ([wrong], "no-key", 1), ([wrong, key], "ok", 0)):
-        rows, done = listed(url, "--check", *(f"--identity-file={file}" for file in files))
+        rows, done = listed(url, "--check", *(f"--identity-file={file}" for file in files), environment=ANY_AGE)
         assert ({row[-1] for row in rows}, done.returncode) == ({result}, code)
 
     copy = shutil.copy(path, tmp_path)

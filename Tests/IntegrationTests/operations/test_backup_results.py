@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import harness
-from backup_tools import (US, Store, archiving, assert_restored, await_archive, await_backups, backing_up,
+from backup_tools import (ANY_AGE, US, Store, archiving, assert_restored, await_archive, await_backups, backing_up,
                           configuration, content, exact_moment, listed, metric, new_key, now, put, rejection, restore,
                           restored)
 from harness import eventually
@@ -174,7 +174,7 @@ def test_missing_segments(start, url, tmp_path):
     member.terminate()
     await_backups(1, member.start(["--backup-interval", "1s"]))
     member.terminate()
-    assert listed(url, "--check")[1].returncode == 0
+    assert listed(url, "--check", environment=ANY_AGE)[1].returncode == 0
     segments = sorted(tmp_path.glob("backups/archive-*/*"))
     for path in segments[:2]:
         path.rename(tmp_path / "aside")
@@ -232,13 +232,23 @@ def test_plaintext_in_an_encrypted_store(start, url, tmp_path):
     member = start(flags=[*archiving(url), *RARELY, "--backup-recipients", new_key(tmp_path / "key")])
     archived(member, 1)
     member.terminate()
-    archived(member.start(["--backup-recipients="]).wait_ready(), 2)
+    # No member adds plain files to an encrypted line, so they come from a copy whose names hide the encryption.
+    store, other = tmp_path / "backups", shutil.copytree(tmp_path / "backups", tmp_path / "other")
+    disguised = {path.rename(path.with_suffix("")) for path in [*other.rglob("*.age")]}
+    archived(member.start(["--backup-recipients=", f"--backup-url=file://{other}"]).wait_ready(), 2)
+    await_log(member, "saved backup")
+    member.terminate()
+
+    def plant(pattern):
+        for path in set(other.rglob(pattern)) - disguised:
+            shutil.copy(path, store / path.relative_to(other))
+    plant("*.seg")
     assert ".seg is not encrypted" in rejection(url, tmp_path, key)
     assert listed(url, "--check")[0][-1][-1] == "unencrypted"
     assert "v3 keys:  2" in restore(member, "--dry-run", key, "--allow-unencrypted").stdout
+    await_backups(1, member.start(["--backup-recipients=", f"--backup-url=file://{other}", "--backup-interval=1s"]))
     member.terminate()
-    await_backups(1, member.start(["--backup-recipients=", "--backup-interval", "1s"]))
-    member.terminate()
+    plant("*.db")
     for flags in ([], [key]):
         assert ".db is not encrypted" in rejection(url, tmp_path, *flags)
     for path in tmp_path.glob("backups/**/*.age"):

@@ -111,9 +111,9 @@ def lines(url):
 @pytest.mark.parametrize("how", ["copied files", "other addresses"])
 @pytest.mark.long_except("other addresses")
 def test_moved_member(start, closing, url, how):
-    """A moved member continues its backup line, so the retention deletes the backups from before the move."""
+    """A moved member continues its backup line, but the last two backups from before the move stay."""
     member = start(flags=backing_up(url))
-    await_backups(2, member)
+    await_backups(3, member)
     member.kill()
     before, line = names(url), lines(url)
     addresses = {"peer": member.peer} | ({"client": member.client} if how == "copied files" else {})
@@ -122,7 +122,9 @@ def test_moved_member(start, closing, url, how):
     moved.start().wait_ready()
     await_backups(1, moved)
     assert lines(url) == line
-    eventually(lambda: not before & names(url), 30, "the retention")
+    first = names(url) - before
+    eventually(lambda: not first & names(url), 30, "the retention")
+    assert before & names(url) == set(sorted(before)[-2:])
     assert_recovered([moved], {})
 
 

@@ -53,7 +53,7 @@ private final class LoneLineage: Sendable {
         _ metrics: BackupMetrics, retention: BackupRetention = .all,
         member: UInt64 = 1, wrongClock: WrongClock? = nil, secondsPerPart: UInt64 = 0,
         logger: Logger = RecordedLog().logger, keys: [Int] = [],
-        limits: StoreLimits = StoreLimits(),
+        limits: StoreLimits = StoreLimits(), move: DataMove.Kind? = nil, branch: UInt32 = 2,
         slot: @escaping @Sendable () -> (position: Int, voters: Int)? = { (0, 1) }
     ) throws -> BackupTask {
         let clock = clock
@@ -65,7 +65,7 @@ private final class LoneLineage: Sendable {
             member: BackupTask.Member(slot: slot) {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
                 return BackupLineage(
-                    cluster: 1, member: member, index: UInt64(hour), revision: hour, branch: 2)
+                    cluster: 1, member: member, index: UInt64(hour), revision: hour, branch: branch)
             } open: {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
                 return BackupImage(
@@ -74,7 +74,8 @@ private final class LoneLineage: Sendable {
                         clock.advance(milliseconds: secondsPerPart * 1_000)
                         return [UInt8](repeating: UInt8(($0 / 512 + Int(hour)) % 251), count: $1)
                     }, check: { [] })
-            }, metrics: metrics, clock: wrongClock ?? WrongClock(clock), logger: logger)
+            }, metrics: metrics, move: move.map { BackupTask.Move($0) {} },
+            clock: wrongClock ?? WrongClock(clock), logger: logger)
     }
 
     private func text(_ metrics: BackupMetrics) -> String {
@@ -289,8 +290,8 @@ private final class LoneLineage: Sendable {
     @Test("The retention counts the backups of all encryption keys, and no corrupted ones")
     func changingKeys() async throws {
         let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
-        // Members without encryption, with an old key and with a new key take turns.
-        var members = try [[], [0], [1]].enumerated().map {
+        // Members with both keys, with an old key and with a new key take turns.
+        var members = try [[0, 1], [0], [1]].enumerated().map {
             try task(metrics, retention: .newest(3), member: UInt64($0 + 1), keys: $1)
         }
         func passHour(first: Int) async throws -> [StoredBackup] {
@@ -300,8 +301,8 @@ private final class LoneLineage: Sendable {
         }
         for hour in 0..<5 { #expect(try await passHour(first: hour).count == min(3, hour + 1)) }
         let before = try await passHour(first: 2)
-        #expect(before.map(\.name.isEncrypted) == [false, true, true])
-        #expect(try PosixFileSystem().list(place.path).count == 5, "two have a digest file")
+        #expect(before.map(\.name.isEncrypted) == [true, true, true])
+        #expect(try PosixFileSystem().list(place.path).count == 6, "each has a digest file")
         #expect(text(metrics).contains("\netcd_swift_backup_lost_total 0\n"))
 
         let corrupted = "\(place.path)/\(before[2].file.name)"
@@ -310,6 +311,97 @@ private final class LoneLineage: Sendable {
         try PosixFileSystem().write(bytes, to: corrupted)
         #expect(try await passHour(first: 1).dropLast() == before)
         #expect(text(metrics).contains("\netcd_swift_backup_lost_total 1\n"))
+    }
+
+    @Test("A member without recipients stops at the first encrypted backup, even in the first slot")
+    func missingRecipients() async throws {
+        let (metrics, log) = (BackupMetrics(intervalNanoseconds: Self.hour), RecordedLog())
+        var tasks = [try task(metrics, logger: log.logger)]
+        await pass(hours: 2, &tasks)
+        let plain = try await store.backups()
+        tasks.append(try task(BackupMetrics(intervalNanoseconds: Self.hour), member: 2, keys: [0]))
+        await tasks[1].run()
+        await pass(hours: 3, &tasks)
+        let later = try await store.backups().filter { !plain.contains($0) }
+        #expect(!plain.isEmpty && later.count >= 3 && later.allSatisfy(\.name.isEncrypted))
+        #expect(log.fields(of: "backup failed").first?["error"]?.contains("recipients") == true)
+
+        // Alone, it makes no backups, and says so. That also holds in a new line.
+        let before = try await store.backups()
+        tasks = [tasks[0], try task(metrics, branch: 3)]
+        await pass(hours: 3, &tasks)
+        #expect(try await store.backups() == before)
+        #expect(!text(metrics).contains("\netcd_swift_backup_consecutive_failures 0\n"))
+    }
+
+    // MARK: Moves
+
+    /// Runs a new process for six hours, and returns the last two backups from before its start.
+    @discardableResult
+    private func restart(
+        _ move: DataMove.Kind?, member: UInt64 = 1, retention: BackupRetention = .newest(2),
+        limits: StoreLimits = StoreLimits()
+    ) async throws -> Set<StoredBackup> {
+        let last = Set(try await store.backups().suffix(2))
+        let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
+        var tasks = [
+            try task(metrics, retention: retention, member: member, limits: limits, move: move)
+        ]
+        await pass(hours: 6, &tasks)
+        #expect(text(metrics).contains("\netcd_swift_backup_lost_total 0\n"))
+        return last
+    }
+
+    @Test("The last backups before each of the last three moves stay, also for other members")
+    func moves() async throws {
+        try await restart(nil)
+        var kept: [Set<StoredBackup>] = []
+        for _ in 0..<5 { kept.append(try await restart(.files)) }
+        try await restart(nil, member: 2)
+        #expect(Set(try await store.backups().dropLast(2)) == Set(kept.suffix(3).joined()))
+        #expect(try await store.files().compactMap { DataMove($0.name) }.count == 3)
+    }
+
+    @Test(
+        "A copy with changing host names neither fills the store nor pushes backups out",
+        arguments: [DataMove.Kind.files, .machine])
+    func changingHostNames(first: DataMove.Kind) async throws {
+        try await restart(nil)
+        let original = try await restart(first)
+        for _ in 0..<8 { try await restart(.machine) }
+        #expect(original.isSubset(of: try await store.backups()))
+        #expect(try await store.files().count <= 2 + 3 * 3)
+    }
+
+    @Test("A full store makes room with the backups after a move, and not with those before it")
+    func moveInFullStore() async throws {
+        var limits = StoreLimits()
+        limits.space = { path in
+            let count = (try? PosixFileSystem().list(path))?.count { $0.hasSuffix(".db") } ?? 0
+            return BackupSpace(freeBytes: (5 - count) * 8_192, databaseBytes: 4_128)
+        }
+        try await restart(nil, retention: .newest(100), limits: limits)
+        let original = try await restart(.files, retention: .newest(100), limits: limits)
+        try await restart(nil, retention: .newest(100), limits: limits)
+        let backups = try await store.backups()
+        #expect(Set(backups.prefix(2)) == original && backups.count == 5)
+        #expect(hours(of: backups[4].name.time) >= hours(of: clock.now().wall) - 1)
+    }
+
+    @Test(
+        "Any moves count only within the limits, and their names can be parsed", arguments: 1...20)
+    func limitsOfMoves(seed: UInt64) {
+        var random = RandomSource(seed: seed)
+        let moves = (1...500).map { (number: UInt64) in
+            DataMove(
+                line: String(random.next() >> 32, radix: 16),
+                kind: [.files, .machine, .again][random.below(3)],
+                member: UInt64(random.below(30)) << 59, unixSeconds: random.below(1 << 32),
+                index: number, end: number + 1)
+        }
+        #expect(moves.allSatisfy { DataMove("\($0)") == $0 && DataMove("\($0).part") == nil })
+        let counting = DataMove.counting(moves.shuffled(using: &random))
+        #expect(counting.first == moves.last && counting.count <= 7 * 7)
     }
 
     // MARK: Copies

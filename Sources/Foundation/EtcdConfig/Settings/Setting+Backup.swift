@@ -16,8 +16,8 @@ extension Setting {
                 + "them off."),
         Setting(
             "backup-recipients", .list, "", .member,
-            "Public age keys (age1...) to encrypt backups to, comma separated. Empty turns "
-                + "encryption off."),
+            "Public age keys (age1...) to encrypt backups to, comma separated. To end the "
+                + "encryption, also change --backup-url."),
         Setting(
             "backup-s3-endpoint", .string, "", .member,
             "URL of the S3-compatible store. If empty, AWS_ENDPOINT_URL or Amazon S3 is used."),

@@ -58,7 +58,8 @@ extension MemberBackups {
     {
         ArchiveProcedure(
             archive, random: RandomSource(seed: .random(in: 0 ... .max)), logger: logger,
-            delay: delay, lineage: { replica.backupLineage })
+            encrypts: !settings.recipients.isEmpty, delay: delay, lineage: { replica.backupLineage }
+        )
     }
 
     private func perform(_ query: ArchiveProcedure.Query, in store: any BackupStore) async

@@ -65,11 +65,12 @@ struct MemberBackups: Sendable {
             let watch = DataLossWatch(
                 store: store, metrics: metrics, clock: clock, logger: logger,
                 bootstrapID: bootstrapID, lineage: backupLineage)
+            let move = await findMove(for: store)
             await withDiscardingTaskGroup { group in
                 group.addTask { await recordLine(in: store) }
                 group.addTask { await run(watch) }
                 group.addTask { await extendArchive(in: store) }
-                await makeBackups(in: store)
+                await makeBackups(in: store, after: move)
             }
             return nil
         }
@@ -124,14 +125,14 @@ struct MemberBackups: Sendable {
         archive?.write(into: &text, now: clock.monotonic())
     }
 
-    private func makeBackups(in store: any BackupStore) async {
+    private func makeBackups(in store: any BackupStore, after move: BackupTask.Move?) async {
         var task = BackupTask(
             settings, store: store,
             member: BackupTask.Member(
                 slot: { replica.backupSlot { transport.activeSince($0) != nil } },
                 suspects: { replica.backupSuspects }, propose: { handler.maintenance.propose($0) },
                 lineage: backupLineage, open: openBackup),
-            metrics: metrics, archive: archive, clock: clock, logger: logger)
+            metrics: metrics, archive: archive, move: move, clock: clock, logger: logger)
         while !Task.isCancelled {
             await task.run()
             while let pause = task.wakeAt?.nanoseconds(since: clock.monotonic()), pause > 0,

@@ -53,6 +53,7 @@ package struct ArchiveProcedure: Procedure {
     package private(set) var wakeAt: Instant?
 
     private let status: ArchiveStatus
+    private let encrypts: Bool
     private let delay: @Sendable () -> Double
     private let lineage: @Sendable () -> BackupLineage
     private let logger: Logger
@@ -65,6 +66,9 @@ package struct ArchiveProcedure: Procedure {
     /// The number of turns in this line that have got a listing.
     private var turns = 0
     private var consecutiveFailures = 0
+    /// Whether the last listing of the backups found that only encrypted files may be added.
+    private var needsEncryption = false
+    private var hasLoggedSkip = false
     /// Whether the line that this member leaves has a higher revision than the member.
     private var lacksWrites = false
     /// The first index of an upload that the store has corrupted, and may have refused to delete.
@@ -79,16 +83,18 @@ package struct ArchiveProcedure: Procedure {
     private var lastGap = Instant(nanoseconds: 0)
 
     /// - Parameters:
+    ///   - encrypts: whether this member has `--backup-recipients`.
     ///   - delay: returns for how many intervals a change waits for this member's turn: at least 1,
     ///     or 0 to upload all entries at once.
     ///   - lineage: returns the member's present state, without waiting.
     package init(
-        _ status: ArchiveStatus, random: RandomSource, logger: Logger,
+        _ status: ArchiveStatus, random: RandomSource, logger: Logger, encrypts: Bool = false,
         delay: @escaping @Sendable () -> Double, lineage: @escaping @Sendable () -> BackupLineage
     ) {
         self.status = status
         self.random = random
         self.logger = logger
+        self.encrypts = encrypts
         self.delay = delay
         self.lineage = lineage
     }
@@ -104,6 +110,7 @@ package struct ArchiveProcedure: Procedure {
             return beginTurn()
         case (.listingBackups, .backups(let all)):
             let backups = BackupLine.all(in: all).first { $0.id == line }?.backups ?? []
+            needsEncryption = lineage().needsEncryption(in: all)
             let start = buffer.extent.start
             let from = backups.last { $0.name.index <= start }?.name.index ?? 0
             return request(.listArchive(line: line, from: from), .listingArchive(backups))
@@ -236,12 +243,28 @@ package struct ArchiveProcedure: Procedure {
             continueAfterGap(periods.first { $0.contains(start) }, from: start)
         }
         turns += 1
-        guard isDue, let segment = buffer.segment(of: line) else {
+        let isEncrypted = segments.contains(where: \.name.isEncrypted)
+        status.values.withLock { $0.isEncrypted = isEncrypted || backups == nil && $0.isEncrypted }
+        // An encrypted segment tells the members without recipients to stop, so it must not wait.
+        let beginsEncryption = encrypts && !segments.isEmpty && !isEncrypted
+        guard isDue || beginsEncryption, let segment = buffer.segment(of: line) else {
             return complete(pause: Self.pollNanoseconds)
         }
+        if !encrypts, needsEncryption || status.isEncrypted { return skipTurn() }
         let first = segment.entries[0].entry.index.rawValue
         return request(
             .save(segment), .saving(first: first, last: first + UInt64(segment.entries.count) - 1))
+    }
+
+    /// Leaves the upload to the members that encrypt. If there are none, the lag shows it.
+    private mutating func skipTurn() -> Step {
+        if !hasLoggedSkip {
+            logger.error(
+                "this member adds nothing to the archive",
+                metadata: ["error": "\(BackupError.missingRecipients)"])
+        }
+        hasLoggedSkip = true
+        return sleep(interval / 2)
     }
 
     private func isAhead(_ segments: [StoredSegment]) -> Bool {

@@ -10,6 +10,7 @@ package final class ArchiveStatus: Sendable {
         /// The Raft index that an additional backup must contain.
         var requestedBackup: UInt64?
         var isRejected = false
+        var isEncrypted = false
         var failures: UInt64 = 0
         var uploadedBytes: UInt64 = 0
     }
@@ -36,6 +37,9 @@ package final class ArchiveStatus: Sendable {
 
     /// Whether the last turn has failed because the store was full.
     var isRejected: Bool { values.withLock { $0.isRejected } }
+
+    /// Whether a turn has found an encrypted segment.
+    var isEncrypted: Bool { values.withLock { $0.isEncrypted } }
 
     /// The room that the next uploads need, even if their entries cannot be compressed.
     var pendingBytes: Int { min(buffer.extent.bytes, 2 * buffer.segmentBytes) }

@@ -244,9 +244,9 @@ struct RestoreCommand {
             if case .failure(let error) = plan.cluster, invocation.isGiven("initial-cluster") {
                 throw ToolError(any: error)
             }
-            write(
-                describe(restore, plan) + describeMembers(plan, try? target())
-                    + ["The backup can be restored. Nothing was changed."])
+            write(describe(restore, plan) + describeMembers(plan, try? target()))
+            try backup?.requireRecent(access)
+            write(["The backup can be restored. Nothing was changed."])
         } else if replaces {
             try await replaceMember(by: restore, in: target(), of: old.members)
         } else {

@@ -187,11 +187,12 @@ package final class BackupDisk {
             return .saved(file)
         case .remove where refusesDeletions: return .failed(BackupError("status 503"))
         case .remove(let file): try remove(file)
-        case .removeSegments(let oldest):
+        case .removeSegments(let oldest, _):
             while let first = segments.first, first.name.last <= oldest.index {
                 free(segments.removeFirst().file)
             }
         case .check: break
+        case .saveMove: throw violation("the member has not moved")
         case .propose: throw violation("the member begins another backup line")
         }
         return .done

@@ -27,8 +27,8 @@ struct SimulatedArchive {
         return file
     }
 
-    mutating func removeSegments(through index: UInt64) {
-        contents = contents.filter { $0.key.name.last > index }
+    mutating func removeSegments(after kept: UInt64, through index: UInt64) {
+        contents = contents.filter { $0.key.name.last <= kept || $0.key.name.last > index }
     }
 
     mutating func observe(_ process: SimulatedMember.Process) {

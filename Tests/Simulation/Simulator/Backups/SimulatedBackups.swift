@@ -108,7 +108,8 @@ final class SimulatedBackups {
         let procedure = BackupProcedure(
             BackupProcedure.Settings(
                 url: "store", intervalNanoseconds: plan.intervalNanoseconds,
-                retention: mutation == .keepsTooFewBackups ? .newest(2) : plan.retention),
+                retention: mutation == .keepsTooFewBackups ? .newest(2) : plan.retention,
+                move: mutation == nil && process.incarnation % 3 == 2 ? .files : nil),
             metrics: metrics,
             archive: status, random: random.split(), clock: member.clock, logger: .silent,
             slot: { replica.backupSlot { connectivity.activeSince($0) != nil } },
@@ -234,7 +235,17 @@ final class SimulatedBackups {
         switch query {
         case .list:
             job.state.look = SimulatedStore.Look(began: now, wall: job.host.clock.now().wall)
-            request(job) { [self] in .backups(store.present.map(\.backup)) }
+            request(job) { [self] in
+                .backups(
+                    store.present.map(\.backup),
+                    moves: store.moves.filter { !$0.isRemoved }.map(\.move))
+            }
+        case .saveMove(let move):
+            request(job) { [self] in
+                if store.usedBytes >= store.capacity { return .failed(BackupError("no space")) }
+                if let move { store.moves.append((move, now, false)) }
+                return .done
+            }
         case .readLineage: readLineage(job)
         case .openDatabase: openDatabase(job)
         case .save(let name): request(job) { [self] in try save(name, job) }
@@ -251,8 +262,8 @@ final class SimulatedBackups {
             respond(.space(random.oneIn(2) ? space : nil), to: job)
         case .listSegments: request(job) { [self] in .segments(archive.segments) }
         case .remove(let file): request(job) { [self] in try remove(file.name, job) }
-        case .removeSegments(let oldest):
-            request(job) { [self] in try removeSegments(before: oldest, job) }
+        case .removeSegments(let oldest, let end):
+            request(job) { [self] in try removeSegments(before: oldest, after: end, job) }
         case .propose(let branch): job.member.process?.handler.maintenance.propose(branch)
         }
     }
@@ -274,15 +285,24 @@ final class SimulatedBackups {
         }
     }
 
-    private func removeSegments(before oldest: BackupName, _ job: Job) throws
+    private func removeSegments(before oldest: BackupName, after end: UInt64, _ job: Job) throws
         -> BackupProcedure.Event
     {
         let known = store.present.filter { 0 < $0.savedAt && $0.savedAt < job.state.look.began }
-        if let needing = known.first(where: { $0.index < oldest.index }) {
+        // A backup that stays for a move needs the archive only up to the end of that move.
+        let moved = known.filter { file in
+            store.binding(in: job.state.look).contains {
+                $0.follows(file.backup.name) && $0.end > end
+            }
+        }
+        if let needing = known.first(where: {
+            $0.index < oldest.index
+                && ($0.index > end || end == 0 || moved.map(\.index).contains($0.index))
+        }) {
             throw Violation(
                 description: "m\(job.member.number) removes the segments of \(needing.backup.name)")
         }
-        archive.removeSegments(through: oldest.index)
+        archive.removeSegments(after: end, through: oldest.index)
         return .done
     }
 
@@ -332,6 +352,9 @@ final class SimulatedBackups {
     }
 
     private func remove(_ name: String, _ job: Job) throws -> BackupProcedure.Event {
+        for place in store.moves.indices where store.moves[place].move.description == name {
+            store.moves[place].isRemoved = true
+        }
         guard let file = store.file(name) else { return .done }
         if let objection = store.objection(toRemoving: file, in: job.state.look, by: plan) {
             throw Violation(description: "m\(job.member.number) removes a backup, but \(objection)")

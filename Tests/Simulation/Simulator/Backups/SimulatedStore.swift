@@ -35,6 +35,8 @@ struct SimulatedStore {
 
     private(set) var files: [File] = []
     var capacity = Int.max
+    /// The records of moves, oldest first, including deleted ones.
+    var moves: [(move: DataMove, savedAt: UInt64, isRemoved: Bool)] = []
 
     /// Begins with backups of another cluster, and of another branch of this one.
     init(clusterID: UInt64) {
@@ -74,12 +76,27 @@ struct SimulatedStore {
         files[position].backup = StoredBackup(StoredFile(name: name, size: size))!
     }
 
+    /// Returns the moves that a member must respect. Another member may count one more move than
+    /// the store has, so these are only the last two of each member.
+    func binding(in look: Look) -> [DataMove] {
+        moves.filter { record in
+            record.savedAt < look.began
+                && moves.count {
+                    $0.move.member == record.move.member && $0.move.end >= record.move.end
+                }
+                    <= 2
+        }.map(\.move)
+    }
+
     /// Returns why a member must not delete a file; `nil` if it may.
     func objection(toRemoving file: File, in look: Look, by plan: BackupPlan) -> String? {
         let backup = file.backup.name
         if file.savedAt == 0 || backup.line != look.line { return "it belongs to another line" }
         if files.contains(where: { $0.backup.name == backup && $0.corruptedAt != .max }) {
             return nil
+        }
+        if binding(in: look).contains(where: { $0.follows(backup) }) {
+            return "it is the last one before a move"
         }
         let newer = files.filter {
             $0.backup.name.line == backup.line && $0.backup.name != backup && $0.index >= file.index
