@@ -24,6 +24,6 @@ extension GRPCStatus {
         guard let text = message.firstRange(of: "received message larger than max ("),
             let size = Int(message[text.upperBound...].prefix(while: \.isNumber))
         else { return false }
-        return size > 2 * bytes
+        return !(bytes...bytes + 1_024).contains(size)
     }
 }

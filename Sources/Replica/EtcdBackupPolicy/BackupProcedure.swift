@@ -293,6 +293,8 @@ package struct BackupProcedure: Procedure {
         }
         let isOlder =
             !hasTwin && names.contains { $0.index > lineage.index || lineage.isBehind($0) }
+        // The revision of a member with wrong keys says nothing about its cluster.
+        if isOlder, suspects().contains(lineage.member) { return open(name, of: lineage.member) }
         if lineage.branch == 0 || isOlder || sharedLine == lineage.line {
             return beginLine(lineage)
         }

@@ -5,7 +5,7 @@ import pytest
 import harness
 from auth_tools import CHEAP, enable_v3
 from backup_tools import await_backups, backing_up
-from corruption import SECONDS, has_moved_files, read, wait_for_log
+from corruption import SECONDS, has_moved_files, put, read, wait_for_log
 from recovery import assert_recovered
 from v3_client import Client, done
 from watching import Watch
@@ -74,6 +74,7 @@ def test_refuses_from_the_majority_until_it_agrees(from_etcd, tmp_path):
     # Our client goes on to another member, also with a write.
     for number in range(6):
         assert ctl([wrong, right], "put", f"through{number}", "1").returncode == 0
+        assert ctl([wrong, right], "get", "key3", "--consistency=s").stdout == "key3\nvalue-3-\n"
 
     # It still refuses after a restart, although no majority can be compared, and completes the quorum.
     third.terminate()
@@ -102,11 +103,20 @@ def test_only_root_reads(from_etcd):
 def test_backups(from_etcd, tmp_path):
     store = tmp_path / "store"
     store.mkdir()
-    wrong, *right = start_all(from_etcd[0], *backing_up(f"file://{store}"))
+    wrong, *right = start_all(from_etcd[0], *backing_up(f"file://{store}"), "--backup-archive-interval=1s")
     await_backups(2, *right)
     kept, made = set(store.glob("*.db")), wrong.log().count('"saved backup"')
     await_backups(4, *right)
     assert kept < set(store.glob("*.db")) and wrong.log().count('"saved backup"') == made
+
+    # A member that stops uploads what the archive lacks, but its hashes would spoil a replay.
+    assert put(right[0], "last", "1")
+    harness.eventually(lambda: read(wrong, "last", serializable=True), SECONDS, "the last write", 0.01)
+    for member in right:
+        member.kill()
+    segments = set(store.rglob("*"))
+    wrong.terminate()
+    assert set(store.rglob("*")) == segments
 
 
 def test_v2_proxy_goes_on(from_etcd, closing):

@@ -57,6 +57,7 @@ struct KeptDatabaseTests {
             directory, in: disk, snapshot: SnapshotMetadata(index: index, term: 1),
             cluster: Cluster(), settings: V3State.Settings(), random: RandomSource(seed: 1))
         #expect(state.appliedIndex == index)
+        try state.commit()
         state.backend.close()
     }
 
@@ -79,6 +80,17 @@ struct KeptDatabaseTests {
         #expect(kept.all.map(\.path) == ["/data/member/damaged/1/snap/db"])
         #expect(kept.all.first?.reason.contains(reason) == true)
         #expect(try disk.contents(of: "/data/member/damaged/1/snap/db").count == before.count)
+    }
+
+    @Test("an outvoted member keeps its database, but not the copy that has replaced it")
+    func outvoted() throws {
+        try write("a=1", index: 9, on: disk)
+        try RepairFiles(directory, in: disk).update { $0.isOutvoted = true }
+        for index: LogIndex in [20, 30] {
+            try receive("a=1 b=1", index: index)
+            try start(index: index)
+        }
+        #expect(kept.all.map(\.reason) == ["the data of this member differed from the majority"])
     }
 
     @Test("a follower that lags keeps nothing", arguments: 1...12)

@@ -4,6 +4,7 @@
 import EtcdAuth
 import EtcdMVCC
 import EtcdProto
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 
@@ -80,6 +81,7 @@ struct KVOracle {
     private mutating func take(_ request: InternalRaftRequest, now: UInt64) throws {
         switch request.kind {
         case .leaseRevoke(let revoke): try checkEnd(revoke.id, request.id, now)
+        case .range where request.kind == LineageChange.comparison.request: break
         case .leaseCheckpoint, .range: leaseRecords += 1
         default: break
         }

@@ -49,7 +49,7 @@ package struct ReplicaFixture {
         connectivity: SimulatedConnectivity = SimulatedConnectivity(),
         disk: SimulatedDisk = SimulatedDisk(), snapshotCount: UInt64 = 100_000,
         settings: V3State.Settings = V3State.Settings(), servesV2: Bool = true,
-        archive: ArchiveBuffer? = nil
+        archive: ArchiveBuffer? = nil, snapshotDirectory: String = ""
     ) {
         self.disk = disk
         v3 = emptyV3State(on: disk, settings: settings)
@@ -59,6 +59,7 @@ package struct ReplicaFixture {
         configuration.serverVersion = settings.serverVersion
         configuration.servesV2 = servesV2
         configuration.archive = archive
+        configuration.snapshotDirectory = snapshotDirectory
         replica = Replica(
             configuration: configuration, localID: 1, clusterID: 7,
             snapshot: SnapshotMetadata(

@@ -99,12 +99,15 @@ extension IncomingCall {
     }
 
     /// Throws if the call needs the keys of a member that is outvoted. Serializable reads pass,
-    /// because `KVRequests` serves those of an administrator.
+    /// because `KVRequests` serves those of an administrator. So the health check with which our
+    /// client probes its endpoints fails, and the client sends such reads to other members.
     ///
     /// - Parameter request: `nil` for a stream of requests.
     func checkData(for request: @autoclosure () -> (any ProtobufMessage)?) throws(GRPCStatus) {
-        guard endpoint.method.servesKeys, interceptor.memberStatus.isOutvoted else { return }
+        guard interceptor.memberStatus.isOutvoted else { return }
         switch request() {
+        case is HealthCheckRequest where metadata.requiresLeader: throw GRPCStatus(.outvoted)
+        case _ where !endpoint.method.servesKeys: break
         case let range as RangeRequest where range.serializable: break
         case let txn as TxnRequest
         where RequestChecks.isReadOnly(txn) && RequestChecks.isSerializable(txn):

@@ -58,8 +58,8 @@ extension MemberBackups {
     {
         ArchiveProcedure(
             archive, random: RandomSource(seed: .random(in: 0 ... .max)), logger: logger,
-            encrypts: !settings.recipients.isEmpty, delay: delay, lineage: { replica.backupLineage }
-        )
+            encrypts: !settings.recipients.isEmpty, delay: delay,
+            lineage: { replica.backupLineage }, suspects: { replica.backupSuspects })
     }
 
     private func perform(_ query: ArchiveProcedure.Query, in store: any BackupStore) async

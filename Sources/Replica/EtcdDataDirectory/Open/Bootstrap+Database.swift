@@ -107,7 +107,8 @@ extension Bootstrap {
         let isComparable = v2Keys.map { $0.status.isCurrent && $0.status.index <= snapshot.index }
         let continuity = try Continuity(
             ofDatabase: received, saved: file?.data ?? .empty, after: backend,
-            v2Keys: isComparable == true ? v2Keys?.image : nil)
+            v2Keys: isComparable == true ? v2Keys?.image : nil,
+            isOutvoted: RepairFiles(directory, in: backend.fileSystem).record.isOutvoted)
         let isIntact = backend.views.corruption == nil
         backend.close()
         let kept = KeptDatabases(beside: directory.snapshots, in: backend.fileSystem)

@@ -125,10 +125,16 @@ extension ApplyRole {
     ) {
         // This member is stopping, so consensus needs no response.
         guard !hasFailed else { return }
+        if status.isOutvoted {
+            logger.warning(
+                "sending no snapshot, because this member is outvoted; start all other members",
+                metadata: ["remote-peer-id": "\(peer)"])
+            return snapshotRequests.reject(peer, now: now)
+        }
         // While the WAL is replayed at startup, the database is ahead of the applied index. A
-        // follower must not receive such a database, nor one that a majority contradicts.
+        // follower must not receive such a database.
         if isReplayingV2Keys || appliedIndex < min(v3.appliedIndex, status.committed)
-            || status.isOutvoted || !updateV2Keys()
+            || !updateV2Keys()
         {
             return snapshotRequests.reject(peer, now: now)
         }
@@ -309,13 +315,10 @@ extension ApplyRole {
     /// Moves the database aside, unless the snapshot has developed from this member's state.
     private mutating func keepDatabaseIfNeeded(before snapshot: Snapshot, _ received: String) throws
     {
-        // A copy has nothing of its own, so only the first snapshot keeps an outvoted database.
-        let continuity =
-            try status.isOutvoted && !v3.views.isCopy
-            ? Continuity.refuted("the data of this member differed from the majority")
-            : Continuity(
-                ofDatabase: received, saved: snapshot.data, after: v3.backend,
-                v2Keys: v2State.isCurrent && !isReplayingV2Keys ? v2State.image : nil)
+        let continuity = try Continuity(
+            ofDatabase: received, saved: snapshot.data, after: v3.backend,
+            v2Keys: v2State.isCurrent && !isReplayingV2Keys ? v2State.image : nil,
+            isOutvoted: status.isOutvoted)
         // A corrupted database explains any difference.
         guard v3.backend.views.corruption == nil,
             let reason = keptDatabases.reasonToKeep(after: continuity)

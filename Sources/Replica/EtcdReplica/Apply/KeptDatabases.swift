@@ -51,6 +51,7 @@ package struct KeptDatabases {
         switch continuity {
         case .harmless, .shown: nil
         case .refuted(let reason): reason
+        case .doubted(let reason): all.count < Self.unprovenMax ? reason : nil
         case .unknown:
             all.count { $0.reason == Self.unprovenReason } < Self.unprovenMax
                 ? Self.unprovenReason : nil

@@ -66,7 +66,7 @@ package struct KeyComparison: CoordinatedProcedure {
     private var lastDisputedRound: Instant?
     /// The revision of the last compaction when the last round began.
     private var comparedCompaction: Int64 = 0
-    /// Until when a compaction begins no round, so that a member rests ten times as long as it reads.
+    /// Until then a compaction begins no round, so that the member rests longer than it reads.
     private var restsUntil = Instant(nanoseconds: 0)
     private var differing = DifferingMembers()
 

@@ -15,9 +15,17 @@ extension Continuity {
     ///   - path: the database of the snapshot.
     ///   - saved: the v2 store of the snapshot; empty if it has none.
     ///   - v2Keys: the member's v2 store; `nil` if it is outdated, or ahead of the snapshot.
+    ///   - isOutvoted: whether a majority contradicts the member. That counts unless its database
+    ///     is a copy, as it is after the first snapshot.
     package init(
-        ofDatabase path: String, saved: Bytes, after own: Backend, v2Keys: V2Image?
+        ofDatabase path: String, saved: Bytes, after own: Backend, v2Keys: V2Image?,
+        isOutvoted: Bool
     ) throws(BackendError) {
+        let ours = LineageRecord(in: own)
+        if isOutvoted, !ours.isCopy {
+            self = .refuted("the data of this member differed from the majority")
+            return
+        }
         let received = try own.openReceived(path)
         defer { received.close() }
         let isLater =
@@ -28,19 +36,19 @@ extension Continuity {
         ]
         // A corrupted page looks like the end of its bucket.
         if received.views.corruption != nil, results[0] != .harmless { results[0] = .unknown }
-        let (ours, theirs) = (LineageRecord(in: own), LineageRecord(in: received))
-        if let refuted = results.first(where: { if case .refuted = $0 { true } else { false } }) {
-            self = refuted
+        let theirs = LineageRecord(in: received)
+        if case .refuted = results[0] {
+            self = results[0]
         } else if results.allSatisfy({ $0 == .harmless }) {
             self = .harmless
         } else if ours.lineage.id.differs(from: theirs.lineage.id) {
             self = .refuted("the snapshot belongs to another lineage")
-        } else if results.contains(.shown)
-            || ours.lineage.id.value != 0 && theirs.lineage.id.value != 0
-        {
+        } else if ours.lineage.id.value != 0, theirs.lineage.id.value != 0 {
             self = .shown
+        } else if case .doubted = results[1] {
+            self = results[1]
         } else {
-            self = .unknown
+            self = results.contains(.shown) ? .shown : .unknown
         }
     }
 
@@ -55,9 +63,9 @@ extension Continuity {
             return
         }
         if rest.currentIndex < own.currentIndex {
-            self = .refuted("the snapshot has not reached v2 index \(own.currentIndex)")
+            self = .doubted("the snapshot has not reached v2 index \(own.currentIndex)")
         } else if let index = found.difference {
-            self = .refuted("the snapshot has other v2 keys at index \(index)")
+            self = .doubted("the snapshot has other v2 keys at index \(index)")
         } else {
             // Setting a v2 key creates it anew, so its name may be all that stays.
             self = found.sharesFile ? .shown : found.sharesPath ? .harmless : .unknown

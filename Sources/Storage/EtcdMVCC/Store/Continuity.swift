@@ -12,6 +12,9 @@ package enum Continuity: Sendable, Equatable {
     case shown
     /// The newer state has no trace of the own keys. They were all deleted, or it never had them.
     case unknown
+    /// The v2 indexes of the newer state do not fit. They can also differ among healthy members of
+    /// etcd, so that is no proof.
+    case doubted(String)
     /// The newer state cannot have developed from the own one, for this reason.
     case refuted(String)
 

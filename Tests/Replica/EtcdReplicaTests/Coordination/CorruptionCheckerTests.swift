@@ -211,7 +211,9 @@ struct CorruptionCheckerTests {
         var check = KeyComparison(
             periodMilliseconds: 1_000, handler: fixture.handler, logger: log.logger)
         _ = check.run(.wake, now: ManualClock.start.monotonic)
-        for var round in rounds { round.run(&check) }
+        for var round in rounds {
+            while round.requested.isEmpty { round.run(&check) }
+        }
         #expect(alarms(of: fixture).isEmpty && fixture.replica.status.corruption == nil)
         return fixture.replica.status.differingMembers
     }

@@ -30,7 +30,8 @@ struct OutvotedTests {
     private let other = Self.hash(8)
 
     /// Runs a round on member 1 for each set of responses of its peers.
-    private func compare(_ rounds: [MemberID: HashKVResponse]..., voters: UInt64 = 3) -> ReplicaFixture
+    private func compare(_ rounds: [MemberID: HashKVResponse]..., voters: UInt64 = 3)
+        -> ReplicaFixture
     {
         let fixture = ReplicaFixture(members: Member.voters(voters))
         fixture.follow(2)

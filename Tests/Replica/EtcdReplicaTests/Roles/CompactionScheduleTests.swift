@@ -39,7 +39,8 @@ struct CompactionScheduleTests {
     private func snapshot(_ index: LogIndex, on disk: SimulatedDisk) throws -> Snapshot {
         let state = ConfState(voters: [1])
         let database = try Backend.open(
-            path: DatabaseRecords.receivedPath(index, in: ""), in: disk, buckets: V3State.buckets,
+            path: DatabaseRecords.receivedPath(index, in: "/data/member/snap"), in: disk,
+            buckets: V3State.buckets,
             settings: Backend.Settings())
         DatabaseRecords.setApplied(index, 1, state, in: database)
         try database.commit()
@@ -51,7 +52,7 @@ struct CompactionScheduleTests {
 
     @Test("the duration of a compaction does not include one that a received snapshot ended")
     func interrupted() throws {
-        let fixture = ReplicaFixture()
+        let fixture = ReplicaFixture(snapshotDirectory: "/data/member/snap")
         let clock = try #require(fixture.replica.clock as? ManualClock)
         let total = fixture.v3.views.metrics.compactionTotal
         var role = fixture.replica.makeApplyRole(v3: fixture.v3)

@@ -28,7 +28,8 @@ package struct Divergence {
         plan.lossOneIn = 0
         plan.mailboxCapacity = nil
         plan.interruptions = InterruptionPlan()
-        plan.releases = ReleasePlan(kind: .undecided)
+        // A member that differs before the cluster has a version waits instead.
+        plan.releases = ReleasePlan(kind: check == .comparison ? .uniform : .undecided)
         plan.hashChecks = HashCheckPlan(
             checksPeriodically: check == .periodic, checksCompactions: check == .compactions,
             compares: check == .comparison, isPlanted: true)
