@@ -243,7 +243,9 @@ final class SimulatedBackups {
         case .saveMove(let move):
             request(job) { [self] in
                 if store.usedBytes >= store.capacity { return .failed(BackupError("no space")) }
-                if let move { store.moves.append((move, now, false)) }
+                guard let move else { return .done }
+                store.moves.append((move, now, false))
+                cluster.trace.add(now, job.member.number, "saves \(move)")
                 return .done
             }
         case .readLineage: readLineage(job)

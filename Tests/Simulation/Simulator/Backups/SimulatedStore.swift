@@ -95,7 +95,11 @@ struct SimulatedStore {
         if files.contains(where: { $0.backup.name == backup && $0.corruptedAt != .max }) {
             return nil
         }
-        if binding(in: look).contains(where: { $0.follows(backup) }) {
+        // Several members may have saved the same index in the same second.
+        let others = present.map(\.backup.name).filter { $0 != backup }
+        if binding(in: look).contains(where: {
+            $0.follows(backup) && !others.contains(where: $0.follows)
+        }) {
             return "it is the last one before a move"
         }
         let newer = files.filter {
