@@ -84,12 +84,15 @@ package struct BackupTask {
     private let recipients: [AgeKey]
     private let member: Member
     private let move: Move?
+    /// The member ID that derives from the settings.
+    private let bootstrapID: UInt64?
     private let clock: any Clock
     private let logger: Logger
 
     package init(
         _ settings: BackupSettings, store: any BackupStore, member: Member, metrics: BackupMetrics,
-        archive: ArchiveStatus? = nil, move: Move? = nil, clock: any Clock, logger: Logger
+        archive: ArchiveStatus? = nil, move: Move? = nil, bootstrapID: UInt64? = nil,
+        clock: any Clock, logger: Logger
     ) {
         procedure = BackupProcedure(
             BackupProcedure.Settings(
@@ -103,6 +106,7 @@ package struct BackupTask {
         recipients = settings.recipients
         self.member = member
         self.move = move
+        self.bootstrapID = bootstrapID
         self.clock = clock
         self.logger = logger
     }
@@ -135,8 +139,13 @@ package struct BackupTask {
         switch query {
         case .list:
             let files = try await store.files()
+            let (backups, names) = (files.compactMap(StoredBackup.init), Set(files.map(\.name)))
+            let predecessors = BackupLine.all(in: backups).filter { line in
+                bootstrapID.map { LossCheck.hasRun(line, as: $0, names) } ?? false
+            }
             return .backups(
-                files.compactMap(StoredBackup.init), moves: files.compactMap { DataMove($0.name) })
+                backups, moves: files.compactMap { DataMove($0.name) },
+                predecessors: Set(predecessors.map(\.id)))
         case .saveMove(let record):
             if let record {
                 try await store.write("\(record)", text: "The last backups before a move stay.\n")

@@ -33,35 +33,41 @@ package struct DataLossWatch: Sendable {
     /// The value of `metrics.otherLines` at the last update.
     private var otherLines = 0
     private let bootstrapID: UInt64
-    /// Whether the last call of `link` has succeeded.
-    private var isLinked = false
+    private let clock: any Clock
+    private let intervalNanoseconds: UInt64
+    /// When to call `link` again. A lifecycle rule or a late mount of the store may lose the file.
+    private var linkAt = Instant(nanoseconds: 0)
 
     /// Create it before the member's first backup.
     ///
-    /// - Parameter bootstrapID: the member ID that derives from the settings.
+    /// - Parameters:
+    ///   - bootstrapID: the member ID that derives from the settings.
+    ///   - intervalNanoseconds: the backup interval.
     package init(
         store: any BackupStore, metrics: BackupMetrics, clock: any Clock, logger: Logger,
-        bootstrapID: UInt64, lineage: @escaping @Sendable () async throws -> BackupLineage
+        bootstrapID: UInt64, intervalNanoseconds: Int64,
+        lineage: @escaping @Sendable () async throws -> BackupLineage
     ) {
         self.store = store
         self.metrics = metrics
         self.logger = logger
         self.bootstrapID = bootstrapID
+        self.clock = clock
+        self.intervalNanoseconds = UInt64(intervalNanoseconds)
         self.lineage = lineage
         startSeconds = CivilDate(clock.now().wall).unixSeconds
     }
 
     /// Updates the report. Call it every few seconds, also after an error. After its first success,
-    /// it uses the store only while a loss is reported, or if the other lines have changed.
+    /// it lists the store only while a loss is reported, or if the other lines have changed.
     package mutating func update() async throws {
         let lineCount = metrics.otherLines
-        guard isNewCluster == nil || !isLinked || metrics.reportsLoss || lineCount != otherLines
-        else { return }
+        if lineCount != otherLines || clock.monotonic() >= linkAt { try? await link() }
+        guard isNewCluster == nil || metrics.reportsLoss || lineCount != otherLines else { return }
         let files = try await store.files()
         let lineage = try await lineage()
         // A report names the line, which a forced new cluster has yet to choose.
         if lineage.branch == 0 { return }
-        isLinked = (try? await link(lineage, files)) != nil
         let isBehind = metrics.reportsLoss ? true : try await isBehind(lineage, files)
         otherLines = lineCount
         let backups = files.compactMap { BackupName($0.name) }
@@ -88,11 +94,18 @@ package struct DataLossWatch: Sendable {
     }
 
     /// Writes the file by which a successor of this cluster recognizes its line, if that is needed.
-    private func link(_ lineage: BackupLineage, _ files: [StoredFile]) async throws {
-        guard let name = LossCheck.linkName(of: lineage, bootstrapID: bootstrapID),
-            !files.contains(where: { $0.name == name })
-        else { return }
-        try await store.write(name, text: "A member of this line has the settings of this ID.\n")
+    private mutating func link() async throws {
+        let now = clock.monotonic()
+        linkAt = now
+        let lineage = try await lineage()
+        if lineage.branch == 0 { return }
+        if let name = LossCheck.linkName(of: lineage, bootstrapID: bootstrapID),
+            try await !store.list(prefix: name).contains(where: { $0.name == name })
+        {
+            let text = "A member of this line has the settings of this ID.\n"
+            try await store.write(name, text: text)
+        }
+        linkAt = now.advanced(byNanoseconds: intervalNanoseconds)
     }
 
     /// Returns whether another line of the same cluster has writes that this line lacks.

@@ -28,8 +28,12 @@ struct BackupInventory: Sendable {
     /// The move of this member's data, until it is saved. It has no record until the line has been
     /// listed with a backup.
     private(set) var unsavedMove: (kind: DataMove.Kind, record: DataMove?)?
-    /// The backups that stay because of `moves`, whatever the retention and the space.
+    /// The backups that stay because of `moves`, whatever the retention.
     private(set) var kept: Set<StoredBackup> = []
+    /// Those of `kept` that stay even if no new backup fits beside them.
+    var firmlyKept: Set<StoredBackup> {
+        DataMove.kept(by: moves.filter { $0.kind != .unknown }, of: own)
+    }
     var earlyDeletions = EarlyDeletions()
     /// Whether backups were deleted early since the last completed interval.
     private var isStoreFull = false
@@ -111,7 +115,9 @@ struct BackupInventory: Sendable {
         if let move = unsavedMove, move.record == nil, let last = backups.last?.name {
             unsavedMove?.record = DataMove(move.kind, of: lineage, after: last, earlier: all)
             logger.warning(
-                "the data has moved or was copied; keeping the last backups from before",
+                move.kind == .unknown
+                    ? "the former place of the data is unknown; keeping the last backups for now"
+                    : "the data has moved or was copied; keeping the last backups from before",
                 metadata: [
                     "url": "\(settings.url)/\(last)", "see": "backup.md#a-copy-of-a-data-directory",
                 ])

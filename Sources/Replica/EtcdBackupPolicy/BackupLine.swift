@@ -118,13 +118,21 @@ package struct BackupLineage: Sendable {
 
     /// Returns whether this cluster's backups must be encrypted, because its line has an encrypted
     /// one. A line without backups follows the last line that may have had the cluster's data: one
-    /// with its ID, or, after a restore, any.
-    func needsEncryption(in backups: [StoredBackup]) -> Bool {
+    /// with its ID or its settings, or, after a restore on other machines, any.
+    ///
+    /// - Parameter predecessors: the lines of clusters that ran with this member's settings. If
+    ///   they are not known, any encrypted backup counts until this line has its first one.
+    func needsEncryption(in backups: [StoredBackup], predecessors: Set<String>? = nil) -> Bool {
         let names = backups.map(\.name)
-        let related = names.filter { $0.cluster == clusterText }
-        let last = (related.isEmpty && !beganEmpty ? names : related).max { $0.time < $1.time }
-        let model = names.contains { $0.line == line } ? line : last?.line
-        return names.contains { $0.line == model && $0.isEncrypted }
+        let own = names.filter { $0.line == line }
+        guard own.isEmpty, let predecessors else {
+            return (own.isEmpty ? names : own).contains(where: \.isEncrypted)
+        }
+        let related = names.filter { $0.cluster == clusterText || predecessors.contains($0.line) }
+        // A restore from a store raises the revision by a billion. A migration does not.
+        let sources = names.filter { !beganEmpty && revision - 1_000_000_000 >= $0.revision }
+        let last = (related.isEmpty ? sources : related).max { $0.time < $1.time }
+        return names.contains { $0.line == last?.line && $0.isEncrypted }
     }
 
     /// Returns the name of a backup of this state.

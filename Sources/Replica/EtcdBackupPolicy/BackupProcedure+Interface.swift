@@ -60,7 +60,8 @@ extension BackupProcedure {
     package enum Event: ProcedureEvent {
         case wake
         case done
-        case backups([StoredBackup], moves: [DataMove] = [])
+        /// `predecessors` are the lines whose clusters ran with the settings of this member.
+        case backups([StoredBackup], moves: [DataMove] = [], predecessors: Set<String> = [])
         case lineage(BackupLineage)
         /// The size that the backup will have, and the corruption that was found in the database.
         case opened(size: Int, corruption: [String])

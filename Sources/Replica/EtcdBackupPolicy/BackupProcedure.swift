@@ -69,6 +69,8 @@ package struct BackupProcedure: Procedure {
     private var searchAt = Instant(nanoseconds: 0)
     /// Whether the last attempt found that only encrypted backups may be added.
     private var needsEncryption = false
+    /// The lines of the last listing whose clusters ran with the settings of this member.
+    private var predecessors: Set<String> = []
     /// The suspects at the last attempt, so that each change is logged once.
     private var reportedSuspects: [UInt64] = []
     private var idleReason = ""
@@ -105,7 +107,8 @@ package struct BackupProcedure: Procedure {
         switch (phase, event) {
         case (_, .wake):
             return beginAttempt()
-        case (.listing, .backups(let backups, let moves)):
+        case (.listing, .backups(let backups, let moves, let predecessors)):
+            self.predecessors = predecessors
             // Read the lineage after the list, so that it is not older than any listed backup of
             // this cluster.
             return request(.readLineage, .readingLineage(backups, moves))
@@ -150,6 +153,10 @@ package struct BackupProcedure: Procedure {
         case (.listingSegments(var search, let draft), .segments(let segments)):
             search.add(inventory.own, segments, except: inventory.kept)
             inventory.checkRetention(search)
+            let earlier = inventory.earlyDeletions
+            if case .skip = search.verdict(after: earlier, now: now.monotonic, by: schedule) {
+                search.add(inventory.own, segments, except: inventory.firmlyKept)
+            }
             return makeRoom(search, for: draft)
         case (.checkingMinimum(let backup, var search, let draft), _):
             inventory.noteCheck(of: backup, error: error)
@@ -304,7 +311,7 @@ package struct BackupProcedure: Procedure {
         if completed == nil, inventory.own.isEmpty {
             metrics.note(newest: line?.backups.last { $0.name.time < start })
         }
-        needsEncryption = lineage.needsEncryption(in: backups)
+        needsEncryption = lineage.needsEncryption(in: backups, predecessors: predecessors)
         inventory.update(backups, line: line, others: others, moves, lineage, at: attempt.time)
         guard let move = inventory.unsavedMove else {
             return checkNewest(otherwise: name, member: lineage.member)

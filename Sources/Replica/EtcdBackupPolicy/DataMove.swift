@@ -13,13 +13,16 @@ package struct DataMove: Sendable, Hashable, CustomStringConvertible {
     package enum Kind: String, Sendable {
         /// The data directory has another path, or is a copy; or the store has another URL.
         case files
-        /// Only the machine is another.
+        /// Only the machine or the member's URLs are others.
         case machine
         /// The machine has changed again within `staySeconds`, as at each start of a container.
         case again
+        /// The former place is not recorded. That is usually an upgrade, so these backups give way
+        /// if a full store would otherwise get no new one.
+        case unknown
 
         /// How many moves of this kind count for each member.
-        fileprivate var limit: Int { self == .again ? 1 : 3 }
+        fileprivate var limit: Int { self == .again || self == .unknown ? 1 : 3 }
     }
 
     /// How many backups stay for each move.
@@ -84,7 +87,7 @@ extension DataMove {
         let isAgain =
             kind == .machine
             && earlier.contains {
-                $0.member == lineage.member && $0.kind != .files
+                $0.member == lineage.member && [.machine, .again].contains($0.kind)
                     && seconds - $0.unixSeconds < Self.staySeconds
             }
         self.init(

@@ -97,10 +97,16 @@ package struct LossCheck: Sendable {
     private func isPredecessor(_ line: BackupLine, _ names: Set<String>) -> Bool {
         if line.id == lineage.line { return false }
         return line.newest.name.cluster == lineage.clusterText
-            || members.contains { member in
-                names.contains(Self.linkName(line: line.id, member: member))
-                    || line.backups.contains { $0.name.isMade(by: member) }
-            }
+            || members.contains { Self.hasRun(line, as: $0, names) }
+    }
+
+    /// Returns whether a member of a line had this ID, or the settings from which it derives.
+    ///
+    /// - Parameter names: those of the files in the store.
+    package static func hasRun(_ line: BackupLine, as member: UInt64, _ names: Set<String>) -> Bool
+    {
+        names.contains(linkName(line: line.id, member: member))
+            || line.backups.contains { $0.name.isMade(by: member) }
     }
 
     /// Notes the states of those peers that have responded, by their IDs.

@@ -26,7 +26,7 @@ package struct BackupPlace: Sendable, Hashable {
     package func move(in directory: DataDirectory, _ fileSystem: any FileSystem) -> DataMove.Kind? {
         guard let bytes = try? fileSystem.contents(of: Self.path(in: directory)) else {
             // The former place is unknown, and may be another.
-            if BackupRecord(in: directory, fileSystem) != nil { return .files }
+            if BackupRecord(in: directory, fileSystem) != nil { return .unknown }
             // After a failure, the next startup counts as a move, which loses nothing.
             try? write(to: directory, fileSystem)
             return nil

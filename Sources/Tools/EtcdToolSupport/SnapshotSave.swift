@@ -179,6 +179,7 @@ extension SnapshotSave {
         ToolOutput.log("info", "saved", ["path": path])
         ToolOutput.write("Snapshot saved at \(path)\n")
         if !version.isEmpty { ToolOutput.write("Server version \(version)\n") }
+        await warnIfOutvoted(settings.with(endpoints: [endpoint]))
         guard let v2Keys else { return 0 }
         let v2Path = v2KeysPath(of: path)
         do throws(ToolError) {
@@ -213,7 +214,10 @@ extension SnapshotSave {
                 other.outageTimeout = .zero
                 do throws(ToolError) {
                     // From this machine, a URL such as localhost can lead to another cluster.
-                    guard try await Self.clusterID(other) == Self.clusterID(settings) else {
+                    guard
+                        try await Self.status(other).header?.clusterID
+                            == Self.status(settings).header?.clusterID
+                    else {
                         throw ToolError("it belongs to another cluster")
                     }
                     let save = SnapshotSave(path: path, settings: other, deadline: deadline)
@@ -228,11 +232,25 @@ extension SnapshotSave {
         }
     }
 
-    private static func clusterID(_ settings: ClientSettings) async throws(ToolError) -> UInt64? {
+    private static func warnIfOutvoted(_ settings: ClientSettings) async {
+        var settings = settings
+        settings.outageTimeout = .zero
+        let errors = (try? await status(settings))?.errors ?? []
+        guard errors.contains(where: { $0.contains("differs from the majority") }) else { return }
+        ToolOutput.log(
+            "warn", "the data of this member differs from the majority; the backup may be wrong",
+            [
+                "endpoint": settings.endpoints[0],
+                "see": "troubleshooting.md#this-member-is-outvoted",
+            ])
+    }
+
+    private static func status(_ settings: ClientSettings) async throws(ToolError) -> StatusResponse
+    {
         do {
             let client = try Client(settings, loop: MultiThreadedEventLoopGroup.singleton.next())
             defer { client.close() }
-            return try await client.call(StatusRequest(), timeout: .seconds(5)).header?.clusterID
+            return try await client.call(StatusRequest(), timeout: .seconds(5))
         } catch {
             throw ToolError("\(error)")
         }

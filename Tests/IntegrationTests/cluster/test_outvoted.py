@@ -66,7 +66,9 @@ def test_refuses_from_the_majority_until_it_agrees(from_etcd, tmp_path):
         assert answer.status == 500 and REFUSAL in answer.json()["cause"]
     statuses = {"/readyz": 503, "/health": 503, "/livez": 200, "/health?serializable=true": 200}
     assert {page: wrong.request("GET", page).status for page in statuses} == statuses
-    assert ctl([wrong], "snapshot", "save", str(tmp_path / "wrong.db")).returncode == 0
+    for member in (wrong, right):
+        saved = ctl([member], "snapshot", "save", str(tmp_path / "saved.db"))
+        assert saved.returncode == 0 and (REFUSAL in saved.stderr) == (member is wrong)
 
     harness.eventually(lambda: right.is_leader() or third.is_leader(), SECONDS, "another leader")
     wait_for_log(cluster.leader(), "other members differ from the majority")

@@ -133,7 +133,8 @@ def test_end_of_encryption(start, url, tmp_path):
         eventually(lambda: "backups-fail" in diagnose("--endpoints", member.client), 30, "the finding")
         assert "lacks --backup-recipients" in member.current_log() and metric(member, "consecutive_failures") > 0
         member.terminate()
-        assert {path.suffix for path in tmp_path.glob("backups/**/[!.]*.*")} == {".age", ".sha256"}
+        files = [path for path in tmp_path.glob("backups/**/[!.]*.*") if not path.suffix.startswith(".member-")]
+        assert {path.suffix for path in files} == {".age", ".sha256"}
     await_backups(1, member.start(["--backup-url", f"{url}-plain"]))
 
 

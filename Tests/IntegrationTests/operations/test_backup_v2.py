@@ -1,16 +1,22 @@
 """Backups and restores never lose v2 keys silently, and watchers of both APIs notice a restore."""
 
+import contextlib
 import hashlib
 import json
 import os
+import re
+import select
 import shlex
 import shutil
+import socket
+import socketserver
+import threading
 from pathlib import Path
 
 import pytest
 
 import harness
-from backup_tools import US, archiving, await_archive, backing_up, metric, put, restore
+from backup_tools import ANY_AGE, US, archiving, await_archive, backing_up, listed, metric, put, restore
 from corruption import flip
 from harness import eventually
 from tls_certs import CA
@@ -85,17 +91,48 @@ def test_member_without_its_copy(reference, closing, tmp_path):
     refused = save(lost.client, path, "--command-timeout", "2s")
     assert refused.returncode != 0 and "would lack the v2 keys" in refused.stderr and not path.exists()
 
-    # Its database is the last resort. A backup with the same content is rejected.
+    # Its database is the last resort. A backup with the same content fails the drill.
     lost.terminate()
     content = Path(lost.data_dir, "member/snap/db").read_bytes()
     path.write_bytes(content + hashlib.sha256(content).digest())
-    for words in (["--dry-run"], ["--move-aside"]):
-        refused = restore(down, path, *words)
-        assert refused.returncode == 1 and "lacks v2 keys" in refused.stderr
+    refused = restore(down, path, "--dry-run")
+    assert refused.returncode == 1 and "lacks v2 keys" in refused.stderr
+    done = restore(down, path, "--move-aside")
+    assert done.returncode == 0 and "cannot restore the keys of the v2 API" in done.stderr
     assert restore(down, path, "--dry-run", "--skip-checksums").returncode == 0
     path.write_bytes(content)
     done = restore(down, path, "--dry-run", "--skip-hash-check")
     assert done.returncode == 0 and "cannot restore the keys of the v2 API" in done.stderr
+
+
+@pytest.mark.long
+def test_scheduled_backup_without_its_copy(reference, start, url, tmp_path):
+    """The newest backup is replaced by one whose copy of the v2 keys is corrupted."""
+    member = start(flags=[*archiving(url), *backing_up(url, "0")])
+    eventually(lambda: list(tmp_path.glob("backups/*.db")), 20, "a backup")
+    member.put("/key", "original")
+    put(member, 1)
+    await_archive(member)
+    eventually(lambda: [row[2] for row in listed(url)[0]].count("2") > 1, 20, "two backups of the keys")
+    member.terminate()
+    *earlier, newest = sorted(tmp_path.glob("backups/*.db"))
+    database = Path(member.data_dir, "member/snap/db")
+    database.write_bytes(newest.read_bytes()[:-32].replace(b"original", b"replaced"))
+    harness.run([ETCDCTL34, "defrag", "--data-dir", member.data_dir], environment={"ETCDCTL_API": "3"}, check=True)
+    newest.write_bytes(database.read_bytes() + hashlib.sha256(database.read_bytes()).digest())
+    shutil.rmtree(member.data_dir)
+    checked = listed(url, "--check", environment=ANY_AGE)[1]
+    assert checked.returncode == 1 and "lacks v2 keys" in checked.stderr
+
+    done = restore(member, "--move-aside")
+    assert "trying an earlier backup" in done.stderr and "v2 keys:  1" in done.stdout, done
+    for path in earlier:
+        path.unlink()
+    refused = restore(member, "--move-aside")
+    assert refused.returncode == 1 and "lacks v2 keys" in refused.stderr
+    for choice in ([f"{url}/{newest.name}"], ["--index", re.search(r"(\d+)-2.db", newest.name)[1]]):
+        done = restore(member, "--move-aside", *choice)
+        assert done.returncode == 0 and "cannot restore the keys of the v2 API" in done.stderr, done
 
 
 # MARK: Backups of etcd
@@ -106,7 +143,9 @@ def test_save_from_etcd(reference, closing, tmp_path):
     old = closing(SecureMember("old", reference, tls_flags(ca, pair))).start().wait_ready()
     path, keys = tmp_path / "backup.db", tmp_path / "backup.db.v2.json"
     tls = ["--cacert", ca.cert, "--cert", pair.cert, "--key", pair.key]
-    assert save(old.secure, path, *tls).returncode == 0 and not keys.exists()
+    old.put("/_hidden", "1")
+    saved = save(old.secure, path, *tls)
+    assert saved.returncode == 0 and "Hidden keys are skipped" in saved.stderr and not keys.exists()
     old.put("/app/color", "blue")
     old.put("/app/session", "x", ttl="600")
     seen = write(old, 20)
@@ -145,6 +184,29 @@ def test_save_from_etcd_with_v2_users(reference, start, tmp_path):
         file = Path(f"{path}.v2.json")
         assert json.loads(file.read_text())["keys"] == [{"key": "/secret", "value": "1"}]
         file.unlink()
+
+
+def test_save_without_a_v2_response(reference, start, tmp_path):
+    old, path, keys = start(binary=reference), tmp_path / "backup.db", tmp_path / "backup.db.v2.json"
+
+    class OnlyGRPC(socketserver.BaseRequestHandler):
+        def handle(self):
+            if self.request.recv(1, socket.MSG_PEEK) != b"P":
+                return
+            with socket.create_connection(old.address) as server, contextlib.suppress(OSError):
+                other = {server: self.request, self.request: server}
+                while data := (source := select.select(other, [], [])[0][0]).recv(65536):
+                    other[source].sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), OnlyGRPC) as relay:
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        endpoint = f"http://127.0.0.1:{relay.server_address[1]}"
+        first = save(endpoint, path)
+        keys.write_text("earlier")
+        second = save(endpoint, path)
+        relay.shutdown()
+    assert first.returncode == 0 and "does not respond to requests of the v2 API" in first.stderr, first
+    assert second.returncode == 1 and keys.read_text() == "earlier"
 
 
 def test_save_from_etcd_without_v2(reference, closing, tmp_path):

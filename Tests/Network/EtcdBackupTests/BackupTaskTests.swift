@@ -388,6 +388,20 @@ private final class LoneLineage: Sendable {
         #expect(hours(of: backups[4].name.time) >= hours(of: clock.now().wall) - 1)
     }
 
+    @Test("The backups before an upgrade give way only if no new one fits", arguments: 3...5)
+    func upgradeInFullStore(room: Int) async throws {
+        var limits = StoreLimits()
+        limits.space = { path in
+            let count = (try? PosixFileSystem().list(path))?.count { $0.hasSuffix(".db") } ?? 0
+            return BackupSpace(freeBytes: (room - count) * 8_192, databaseBytes: 4_128)
+        }
+        try await restart(nil, retention: .newest(100), limits: limits)
+        let original = try await restart(.unknown, retention: .newest(100), limits: limits)
+        let backups = try await store.backups()
+        #expect(original.intersection(backups).count == room - 3)
+        #expect(hours(of: backups[room - 1].name.time) >= hours(of: clock.now().wall) - 1)
+    }
+
     @Test(
         "Any moves count only within the limits, and their names can be parsed", arguments: 1...20)
     func limitsOfMoves(seed: UInt64) {

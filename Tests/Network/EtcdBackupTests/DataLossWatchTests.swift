@@ -31,7 +31,8 @@ import Testing
         metrics.update { $0.revisionWentBack = isBehind }
         let lineage = lineage(line, beganEmpty: beganEmpty)
         var watch = DataLossWatch(
-            store: store, metrics: metrics, clock: clock, logger: log.logger, bootstrapID: 1
+            store: store, metrics: metrics, clock: clock, logger: log.logger, bootstrapID: 1,
+            intervalNanoseconds: 1
         ) { lineage }
         return {
             let others = Set(try await store.backups().map(\.name.line)).subtracting([lineage.line])
@@ -79,6 +80,21 @@ import Testing
         try await store.remove(old)
         #expect(try await !reports())
         #expect(try await DataLossReport.open(in: store.files()).isEmpty)
+    }
+
+    @Test("A deleted link is written again after one interval")
+    func deletedLink() async throws {
+        let lineage = lineage(1)
+        var watch = DataLossWatch(
+            store: store, metrics: BackupMetrics(intervalNanoseconds: 1), clock: clock,
+            logger: log.logger, bootstrapID: 7, intervalNanoseconds: 2_000_000_000
+        ) { lineage }
+        for isDue in [true, false, true] {
+            try await watch.update()
+            #expect(try await store.files().map(\.name) == (isDue ? ["etcd-line-1.member-7"] : []))
+            try await store.remove("etcd-line-1.member-7")
+            clock.advance(milliseconds: 1_000)
+        }
     }
 
     @Test("After two losses in a row, the advice still names the backup line with the data")

@@ -164,7 +164,8 @@ struct LossWait: Sendable {
             metadata["recommended"] = .string(
                 "stop the members, and mount their volumes. If those are lost, run `"
                     + "\(DataLossReport.restoreCommand(candidates: check.candidates)) \(url)`. If "
-                    + "the cluster is meant to be empty, run `etcd-swift snapshot dismiss \(url)`")
+                    + "the cluster is meant to be empty, run `etcd-swift snapshot dismiss --line "
+                    + "\(check.report.line) \(url)`")
         }
         logger.error(
             "this cluster lacks the data of earlier backups; serving no clients", metadata: metadata

@@ -27,6 +27,8 @@ struct MemberBackups: Sendable {
     let directory: DataDirectory
     /// The member ID that derives from the settings. The member's real ID may differ.
     let bootstrapID: UInt64
+    /// The peer and client URLs that the member advertises.
+    let advertisedURLs: [String]
     let replica: Replica
     let transport: PeerTransport
     let handler: RequestHandler
@@ -64,7 +66,8 @@ struct MemberBackups: Sendable {
             }
             let watch = DataLossWatch(
                 store: store, metrics: metrics, clock: clock, logger: logger,
-                bootstrapID: bootstrapID, lineage: backupLineage)
+                bootstrapID: bootstrapID, intervalNanoseconds: settings.intervalNanoseconds,
+                lineage: backupLineage)
             let move = await findMove(for: store)
             await withDiscardingTaskGroup { group in
                 group.addTask { await recordLine(in: store) }
@@ -132,7 +135,8 @@ struct MemberBackups: Sendable {
                 slot: { replica.backupSlot { transport.activeSince($0) != nil } },
                 suspects: { replica.backupSuspects }, propose: { handler.maintenance.propose($0) },
                 lineage: backupLineage, open: openBackup),
-            metrics: metrics, archive: archive, move: move, clock: clock, logger: logger)
+            metrics: metrics, archive: archive, move: move, bootstrapID: bootstrapID, clock: clock,
+            logger: logger)
         while !Task.isCancelled {
             await task.run()
             while let pause = task.wakeAt?.nanoseconds(since: clock.monotonic()), pause > 0,

@@ -111,6 +111,8 @@ struct MemberComponents: Sendable {
                         $0, intervalNanoseconds: settings.archiveNanoseconds ?? 0, backups: metrics)
                 },
                 directory: DataDirectory(config), bootstrapID: config.bootstrapID.rawValue,
+                advertisedURLs: (config.initialAdvertisePeerURLs + config.advertiseClientURLs).map(
+                    \.text),
                 replica: replica, transport: transport, handler: handler,
                 loop: loops.clients.next(),
                 clock: clock, logger: logger)

@@ -86,10 +86,12 @@ struct BackupSource {
             let files = try await store.files()
             names = files.compactMap { BackupName($0.name) }
             let own =
-                invocation.text("line").isEmpty ? OwnCluster(access, url: store.url) : .unknown
+                invocation.text("line").isEmpty
+                ? OwnCluster(access, url: store.url, isCheck: invocation.isOn("dry-run")) : .unknown
             let line = try Self.line(of: files, in: store.url, own, access)
             let archive = try await LineArchive(line, in: store, download)
             archive.expected = own
+            archive.noteMoves(in: files)
             let point = try await Self.point(invocation, in: archive)
             if isShared, point.isLatest || invocation.text("at").hasSuffix(" ago") {
                 try archive.checkEncryption(
@@ -124,7 +126,7 @@ struct BackupSource {
             return try line(record.line, of: files, in: url)
         }
         let chosen = try line(id, of: files, in: url)
-        try own.require(chosen, in: url, isCheck: isDrill)
+        if id.isEmpty { try own.require(chosen, in: url, files: files, isCheck: isDrill) }
         return chosen
     }
 

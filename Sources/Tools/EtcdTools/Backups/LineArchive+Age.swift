@@ -35,6 +35,15 @@ extension LineArchive {
         guard let pause = own?.archiveNanoseconds, let last = segments.last?.name,
             last.revision < newest.revision, age > 6 * Double(pause) / 1e9 + Self.graceSeconds
         else { return }
+        // After the segments that stay for a move, the retention has deleted those up to the oldest
+        // backup that it keeps.
+        let kept = DataMove.kept(by: moves, of: line.backups)
+        if moves.contains(where: { last.last <= $0.end }),
+            line.backups.first(where: { !kept.contains($0) && $0.name.index >= last.last })?.name
+                .revision == newest.revision
+        {
+            return
+        }
         throw ToolError(
             "the archive has stopped at revision \(last.revision), but the newest backup has "
                 + "revision \(newest.revision); see troubleshooting.md#archiving-failed")

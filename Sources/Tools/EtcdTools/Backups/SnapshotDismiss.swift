@@ -3,6 +3,7 @@
 import CommandLineParser
 import EtcdBackup
 import EtcdBackupPolicy
+import EtcdDataDirectory
 import EtcdToolSupport
 
 enum SnapshotDismiss {
@@ -14,26 +15,53 @@ enum SnapshotDismiss {
               # Confirm that the new cluster that uses this bucket was meant to start empty
               etcd-swift snapshot dismiss s3://backups/etcd
             """,
-        flags: StoreAccess.memberFlags)
+        flags: flags)
+
+    private static let flags: [ToolFlag] =
+        [
+            .text(
+                "line", "ID of the cluster's own backup line, as its log shows it.",
+                placeholder: "ID")
+        ]
+        + StoreAccess.memberFlags
 
     static let command = ToolCommand(
         use: "dismiss [url]", short: "Confirms that a cluster lacks the data of earlier backups",
-        flags: StoreAccess.memberFlags, argumentsMax: 1,
+        flags: flags, argumentsMax: 1,
         body: { try await dismiss($0) })
 
     private static func dismiss(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
-        let store = try StoreAccess(invocation).store()
+        let access = try StoreAccess(invocation)
+        let store = try access.store()
+        var line = invocation.isGiven("line") ? invocation.text("line") : nil
+        if line == nil, let record = access.record, OwnCluster.isSame(record.url, store.url) {
+            line = record.line
+        }
         do {
-            let reports = DataLossReport.open(in: try await store.files())
-            if reports.isEmpty { ToolOutput.write("\(store.url) has no report to dismiss\n") }
-            for report in reports {
-                try await report.dismiss(in: store)
-                ToolOutput.write(
-                    "dismissed the report about the cluster of line \(report.line); all backups "
-                        + "are kept\n")
+            let files = try await store.files()
+            let open = DataLossReport.open(in: files)
+            // A dismissal lets a waiting cluster serve empty, so it covers only one cluster.
+            let chosen = open.filter { $0.line == line ?? $0.line }
+            let isDismissed = files.contains {
+                $0.name == line.map { DataLossReport(line: $0).dismissalName }
             }
+            if open.isEmpty || isDismissed {
+                ToolOutput.write("\(store.url) has no report to dismiss\n")
+                return 0
+            }
+            guard chosen.count == 1, let report = chosen.first else {
+                throw ToolError(
+                    "\(store.url) has "
+                        + (line.map { "no report about line \($0)" } ?? "several reports")
+                        + "; give the --line that the cluster's log names: "
+                        + open.map(\.line).joined(separator: " or "))
+            }
+            try await report.dismiss(in: store)
+            ToolOutput.write(
+                "dismissed the report about the cluster of line \(report.line); all backups are "
+                    + "kept\n")
         } catch {
-            throw ToolError("\(error)")
+            throw error as? ToolError ?? ToolError("\(error)")
         }
         return 0
     }

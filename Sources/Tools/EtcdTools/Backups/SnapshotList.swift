@@ -75,18 +75,19 @@ struct SnapshotList {
         let id = invocation.text("line")
         if checks, id.isEmpty { try OwnCluster.requireReadable(access) }
         var archives: [LineArchive] = []
+        let files: [StoredFile]
         do {
-            let files = try await ProgressLine.duringRequest("listing \(store.url)") {
+            files = try await ProgressLine.duringRequest("listing \(store.url)") {
                 () async throws(BackupError) in try await store.files()
             }
             let lines =
                 id.isEmpty
                 ? BackupLine.all(in: files.compactMap(StoredBackup.init))
                 : [try BackupSource.line(id, of: files, in: store.url)]
-            let moves = files.compactMap { DataMove($0.name) }
             for line in lines.sorted(by: { $0.newest.name.time < $1.newest.name.time }) {
                 let archive = try await LineArchive(line, in: store, download)
-                await add(archive, moves: moves.filter { $0.line == line.id })
+                archive.noteMoves(in: files)
+                await add(archive)
                 archives.append(archive)
             }
         } catch {
@@ -96,8 +97,13 @@ struct SnapshotList {
         if archives.isEmpty { report("there are no backups", ["url": store.url]) }
         if archives.isEmpty || !checks && access.record == nil { return }
         do throws(ToolError) {
-            let own = id.isEmpty ? OwnCluster(access, url: store.url) : .unknown
-            let archive = try Self.archive(of: own, among: archives)
+            var archive = archives[0]
+            if id.isEmpty {
+                let own = OwnCluster(access, url: store.url, isCheck: true)
+                archive = try Self.archive(of: own, among: archives)
+                try own.require(archive.line, in: store.url, files: files, isCheck: true)
+                try own.require(archive.line, in: store.url, saved: archive.peerURLs)
+            }
             if checks { try archive.requireRecent(access) }
         } catch {
             if checks { objection = error } else { ToolOutput.note(error.message, level: "warn") }
@@ -112,7 +118,6 @@ struct SnapshotList {
         throws(ToolError) -> LineArchive
     {
         let newest = archives[archives.count - 1]
-        let url = newest.store.url
         if case .recorded(let record) = own {
             if let found = archives.first(where: { $0.line.id == record.line }) { return found }
             throw ToolError(
@@ -122,10 +127,7 @@ struct SnapshotList {
         let fitting = archives.last {
             own.hasID(of: $0.line) || own.hasPeer(among: $0.peerURLs)
         }
-        let archive = fitting ?? newest
-        try own.require(archive.line, in: url, isCheck: true)
-        try own.require(archive.line, in: url, saved: archive.peerURLs)
-        return archive
+        return fitting ?? newest
     }
 
     private static func list(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
@@ -157,7 +159,8 @@ struct SnapshotList {
         if checks { verdicts.insert(.damaged) }
     }
 
-    private mutating func add(_ archive: LineArchive, moves: [DataMove]) async {
+    private mutating func add(_ archive: LineArchive) async {
+        let moves = archive.moves
         // Segments before the oldest backup are what the retention has yet to delete. Those that
         // stay for a move may have belonged to a later backup, which has expired.
         let periods = archive.periods.drop(while: \.backups.isEmpty).filter { period in
@@ -274,6 +277,9 @@ struct SnapshotList {
             }
             if let copy, PosixFileSystem().availableBytes(at: copy.file.path) ?? .max > file.size {
                 start = try await archive.fetch(backup, to: copy.file.path).index
+                if let lack = try archive.lackOfV2Keys(in: copy.file.path, from: backup) {
+                    throw lack
+                }
                 return .ok
             }
             // A full disk must not count as corruption of the backup.

@@ -68,6 +68,14 @@ enum SnapshotRemove {
                 try await store.remove(backup.file)
                 ToolOutput.write("removed \(store.url)/\(backup.name)\n")
             }
+            let rest = Array(line.backups.dropFirst(chosen.count))
+            // In reverse, so that an interruption leaves no report without its dismissal.
+            for file in files.reversed() where file.name.hasPrefix("etcd-line-\(id).") {
+                let pinned = DataMove(file.name).map { DataMove.kept(by: [$0], of: rest) }
+                if rest.isEmpty || !chosen.isEmpty && pinned?.isEmpty == true {
+                    try await store.remove(file.name)
+                }
+            }
         } catch {
             throw error as? ToolError ?? ToolError("\(error)")
         }

@@ -30,6 +30,14 @@ final class LineArchive {
         }
     }
 
+    /// What `reach` does about a state that is known to lack v2 keys.
+    enum V2Keys {
+        case ignored
+        /// It tries the earlier backups, and accepts the lack if none of them helps.
+        case preferred
+        case required
+    }
+
     /// How many backups a restore tries.
     private static let backupsMax = 4
     /// How many segments are downloaded ahead of the replay. Each has up to about 4 MiB.
@@ -48,6 +56,8 @@ final class LineArchive {
     private(set) var verified: Set<SegmentName> = []
     /// The cluster whose backups `reach` accepts.
     var expected = OwnCluster.unknown
+    /// The moves of the line's members.
+    private(set) var moves: [DataMove] = []
     /// The peer URLs of the members in the backups that have been fetched.
     private(set) var peerURLs: Set<String> = []
     /// The index from which all files must be encrypted; `nil` if none must.
@@ -79,6 +89,11 @@ final class LineArchive {
             level: "warn")
     }
 
+    /// Takes `moves` from the files of the store.
+    func noteMoves(in files: [StoredFile]) {
+        moves = files.compactMap { DataMove($0.name) }.filter { $0.line == line.id }
+    }
+
     /// Throws if a file that ends at `index` is not encrypted, although it should be.
     func checkEncryption(of file: StoredFile, at index: UInt64) throws(BackupError) {
         guard let encryptedFrom, index >= encryptedFrom, !download.allowsUnencrypted,
@@ -95,9 +110,12 @@ final class LineArchive {
 
     /// Writes the database with the state at `point` to `path`. Tries an earlier backup if one is
     /// corrupted, has other entries than its name says, or leads to another state hash.
-    func reach(_ point: RestorePoint, at path: String) async throws -> Origin {
+    func reach(_ point: RestorePoint, at path: String, v2Keys: V2Keys = .ignored) async throws
+        -> Origin
+    {
         precondition(!point.backups.isEmpty, "a point begins at a backup")
         var failures: [BackupError] = []
+        var incomplete: StoredBackup?
         for backup in point.backups.prefix(Self.backupsMax) {
             if let error = failures.last {
                 ToolOutput.note("trying an earlier backup", ["error": "\(error)"], level: "warn")
@@ -110,15 +128,32 @@ final class LineArchive {
                 if distance > 0 {
                     origin.last = try await replay(onto: path, after: index, until: point.goal)
                 }
-                if distance >= 0 || point.isLatest { return origin }
+                if distance >= 0 || point.isLatest {
+                    guard v2Keys != .ignored, let lack = try lackOfV2Keys(in: path, from: backup)
+                    else { return origin }
+                    incomplete = incomplete ?? backup
+                    throw lack
+                }
                 throw BackupError(
                     "this point was passed while the backup was begun; the next point that can be "
                         + "restored is \(origin.url) (revision \(revision))", kind: .corrupted)
             } catch let error as BackupError where error.kind == .corrupted {
                 failures.append(error)
+            } catch  where incomplete != nil {
+                ToolOutput.note("cannot use that backup", ["error": "\(error)"], level: "warn")
+                break
             }
         }
-        throw failures[0]
+        guard v2Keys == .preferred, let incomplete else { throw failures[0] }
+        let last = RestorePoint(backups: [incomplete], goal: point.goal, isLatest: point.isLatest)
+        return try await reach(last, at: path)
+    }
+
+    /// Returns an error if the database at `path`, which stems from `backup`, lacks v2 keys.
+    func lackOfV2Keys(in path: String, from backup: StoredBackup) throws -> BackupError? {
+        let backend = try DatabaseFile.open(path)
+        defer { backend.close() }
+        return RestoredV2Keys(in: backend).error(about: "\(store.url)/\(backup.name)")
     }
 
     /// Writes the database of a backup to `path`, verifies it, and returns where it ends.

@@ -230,6 +230,7 @@ struct RestoreCommand {
         restore.replaced = (old.revision, old.v2Index, [])
         restore.replacesMember = replaces
         restore.hasEtcdForm = hasEtcdForm
+        restore.hasGivenIndex = invocation.isGiven("index")
         // A staging cluster that is restored from production has its own revisions in its store.
         if replaces, isURL, let url = access.ownURL,
             let store = try? access.store(at: url, stallSeconds: StoreLimits.memberStallSeconds),
@@ -399,14 +400,21 @@ struct RestoreCommand {
     /// Returns the command for the other members. It repeats every choice of this restore, so that
     /// the result depends neither on newer backups, nor on the member lists of the other machines.
     private func adviceForOthers(_ source: [String], _ plan: SnapshotRestore.Plan) -> [String] {
-        guard !isDescribedByFlags, let cluster = try? plan.cluster.get(), cluster.members.count > 1
-        else { return [] }
+        guard let cluster = try? plan.cluster.get(), cluster.members.count > 1 else { return [] }
+        let others = cluster.members.map(\.name).filter { $0 != cluster.local.name }.sorted()
+        let intro = "The other members (\(others.joined(separator: ", "))) need "
+        let bump =
+            ["--bump-revision", "\(plan.bump)"] + (plan.bump > 0 ? ["--mark-compacted"] : [])
+        // Without `--move-aside`, the command has etcd's form, which raises less.
+        if isDescribedByFlags {
+            return [
+                intro + "these flags, too, even on a new machine. Then start all members.",
+                "  --move-aside " + bump.joined(separator: " "),
+            ]
+        }
         var words = ["etcd-swift", "snapshot", "restore"] + source
-        words += [
-            "--initial-cluster", cluster.list,
-            "--initial-cluster-token", cluster.token, "--bump-revision", "\(plan.bump)",
-        ]
-        if plan.bump > 0 { words.append("--mark-compacted") }
+        words += ["--initial-cluster", cluster.list, "--initial-cluster-token", cluster.token]
+        words += bump
         let needsName = given("name") ?? given("initial-advertise-peer-urls") != nil
         let knowsDirectory = !needsName && access.local.hasOwnDirectory
         var note = ""
@@ -428,13 +436,9 @@ struct RestoreCommand {
                 words.append("--\(flag.name)")
             }
         }
-        let others = cluster.members.map(\.name).filter { $0 != cluster.local.name }.sorted()
         let commands = needsName ? others.map { words + ["--name", $0] } : [words]
         let which = needsName ? "the command with their name" : "this command"
-        return [
-            "The other members (\(others.joined(separator: ", "))) need \(which), once. "
-                + note
-                + "Then start all members."
-        ] + commands.map { "  " + $0.map { Bytes($0).shellText }.joined(separator: " ") }
+        return ["\(intro)\(which), once. \(note)Then start all members."]
+            + commands.map { "  " + $0.map { Bytes($0).shellText }.joined(separator: " ") }
     }
 }

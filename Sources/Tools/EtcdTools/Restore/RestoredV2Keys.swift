@@ -1,6 +1,7 @@
 //  What a restore checks and reports about the keys of the v2 API.
 
 import EtcdBackend
+import EtcdBackupPolicy
 import EtcdDataDirectory
 import EtcdStateMachine
 import EtcdToolSupport
@@ -37,6 +38,15 @@ struct RestoredV2Keys {
             }
         } catch {
             loss = error.description
+        }
+    }
+
+    /// Returns the error for a backup with this `loss`; `nil` if there is none.
+    func error(about source: String) -> BackupError? {
+        loss.map {
+            BackupError(
+                "\(source) lacks v2 keys: \($0); a restore accepts that only if you name the file "
+                    + "or the --index; see troubleshooting.md#lacks-v2-keys", kind: .corrupted)
         }
     }
 

@@ -49,6 +49,8 @@ struct SnapshotRestore {
         var formerMembers: [Member] = []
         /// The file beside the backup that has its v2 keys; `nil` if there is none.
         var v2KeysFile: String?
+        /// Set if a backup is known to lack v2 keys. A member's database may be all that is left.
+        var v2Lack: BackupError?
     }
 
     let source: String
@@ -66,6 +68,8 @@ struct SnapshotRestore {
     var replacesMember = false
     /// Whether etcd's tool accepts the same command line, so that it may restore other members.
     var hasEtcdForm = false
+    /// Whether `--index` has chosen the state, which is then restored even without its v2 keys.
+    var hasGivenIndex = false
     private let files = PosixFileSystem()
 
     /// Creates the data directory. After a failure, the directories are as they were before.
@@ -116,6 +120,7 @@ struct SnapshotRestore {
             let copy = try TemporaryFile()
             defer { copy.close() }
             var plan = try await load(into: copy.file.path)
+            if let lack = plan.v2Lack, !download.skipsChecksums { throw lack }
             plan.content = try BackupContent(of: copy.file.path)
             return plan
         } catch {
@@ -154,7 +159,9 @@ struct SnapshotRestore {
         var hasDigest = true
         var origin: LineArchive.Origin?
         if let (point, archive) = backup?.choice {
-            origin = try await archive.reach(point, at: path)
+            origin = try await archive.reach(
+                point, at: path,
+                v2Keys: download.skipsChecksums ? .ignored : hasGivenIndex ? .preferred : .required)
         } else if let backup {
             try await download.fetch(backup.file, from: backup.store, to: path)
         } else if BackupSource.isEncrypted(source) {
@@ -226,7 +233,11 @@ struct SnapshotRestore {
             }
         }
         let v2Keys = try read { RestoredV2Keys(in: $0) }
-        try check(v2Keys, isBackup: hasDigest)
+        if v2Keys.loss != nil || v2Keys.isDoubtful {
+            ToolOutput.note(
+                "cannot restore the keys of the v2 API",
+                ["error": v2Keys.loss ?? V2KeysCorruption.notCurrent.description], level: "warn")
+        }
         // Beside a complete backup, such a file is left from an earlier one.
         let v2File = v2Keys.isComplete ? nil : RestoredV2Keys.file(beside: source)
         if let v2File {
@@ -242,21 +253,7 @@ struct SnapshotRestore {
         let former = try read { DatabaseRecords.membership(in: $0, otherwise: Cluster()).members }
         return Plan(
             cluster: Result { try cluster(bump: bump) }, bump: bump, formerMembers: former,
-            v2KeysFile: v2File?.path)
-    }
-
-    /// Throws if a backup is known to lack v2 keys. The database of a member may be all that is
-    /// left, so it gets only a warning.
-    private func check(_ keys: RestoredV2Keys, isBackup: Bool) throws(ToolError) {
-        if let loss = keys.loss, isBackup, !download.skipsChecksums {
-            throw ToolError(
-                "\(source) lacks v2 keys: \(loss). To restore it nevertheless, add "
-                    + "--skip-checksums.")
-        }
-        guard keys.loss != nil || keys.isDoubtful else { return }
-        ToolOutput.note(
-            "cannot restore the keys of the v2 API",
-            ["error": keys.loss ?? V2KeysCorruption.notCurrent.description], level: "warn")
+            v2KeysFile: v2File?.path, v2Lack: hasDigest ? v2Keys.error(about: source) : nil)
     }
 
     static func importCommand(_ path: String) -> String {

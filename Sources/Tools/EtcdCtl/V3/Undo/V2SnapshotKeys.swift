@@ -29,6 +29,12 @@ package enum V2SnapshotKeys {
         }
         let cluster = try V2Cluster(v3: settings)
         guard let probe = await cluster.choose(by: V2UndoKeys.probe) else {
+            // The port may serve only gRPC, but an earlier file shows that there were keys.
+            if (try? PosixFileSystem().info(path)) != nil {
+                throw ToolError(
+                    "the endpoint does not respond to requests of the v2 API, so \(path) is still "
+                        + "that of an earlier backup; save again, or delete it")
+            }
             ToolOutput.writeError(
                 "Warning: the endpoint does not respond to requests of the v2 API. If it runs etcd "
                     + "and has v2 keys, save them with ctl export --v2 /\n")
@@ -46,7 +52,10 @@ package enum V2SnapshotKeys {
                 "The v2 users and roles are not saved; etcd shows no passwords.\n")
         }
         // Unlike the export, this needs no quorum.
-        if let root = await get("/v2/keys/")?["node"], root["nodes"] == nil { return false }
+        if let root = await get("/v2/keys/")?["node"], root["nodes"] == nil {
+            ToolOutput.writeError(V2Transfer.hiddenNote)
+            return false
+        }
         try await V2Transfer.export(Bytes("/"), settings) { bytes throws(ToolError) in
             do throws(FileError) {
                 try PosixFileSystem().replaceAtomically(

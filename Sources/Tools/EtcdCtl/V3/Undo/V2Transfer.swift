@@ -10,6 +10,10 @@ enum V2Transfer {
     /// A key that is left out, and why.
     typealias Omission = (key: Bytes, reason: String)
 
+    static let hiddenNote =
+        "Hidden keys are skipped, if there are any: this server does not list names that begin "
+        + "with _. Export each by its own path.\n"
+
     static func skipped(_ key: Bytes, _ reason: String) -> OutputText {
         .line("! \(quoted: key) is skipped: \(reason)")
     }
@@ -51,9 +55,7 @@ enum V2Transfer {
             notes += "\(file.directories.count)\n"
         }
         if !hasHidden, isRoot || found.pairs.keys.contains(where: \.namesV2Directory) {
-            notes += "Hidden keys are skipped, if there are any: this server does not list names "
-            notes += "that begin with _. "
-            notes += "Export each by its own path.\n"
+            notes += hiddenNote
         }
         ToolOutput.writeError(notes)
         if !unreadable.isEmpty {
