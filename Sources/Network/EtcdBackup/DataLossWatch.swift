@@ -86,9 +86,9 @@ package struct DataLossWatch: Sendable {
             if reported.contains(lineage.line) { try await report.dismiss(in: store) }
             metrics.lossReport = .absent
         } else if reported.contains(lineage.line) {
-            raise(candidates: others.subtracting(reported))
+            raise(others.subtracting(reported), lineage, files)
         } else if isNewCluster == true && followsOthers || isBehind {
-            raise(candidates: others.subtracting(reported))
+            raise(others.subtracting(reported), lineage, files)
             try await report.write(to: store)
         }
     }
@@ -120,16 +120,28 @@ package struct DataLossWatch: Sendable {
     }
 
     /// - Parameter candidates: the lines that may have the lost data.
-    private func raise(candidates: Set<String>) {
+    private func raise(_ candidates: Set<String>, _ lineage: BackupLineage, _ files: [StoredFile]) {
         if metrics.lossReport == .open { return }
         metrics.lossReport = .open
+        // `--line` overrides the restore's check for another cluster, so it names only our own.
+        let own = files.compactMap { BackupName($0.name) }
+            .filter { $0.cluster == lineage.clusterText && candidates.contains($0.line) }
+        let isMoved = files.contains {
+            DataMove($0.name).map { candidates.contains($0.line) } == true
+        }
+        let doubt = own.isEmpty ? "another cluster" : isMoved ? "a copy of this cluster" : nil
+        let dismissal = doubt.map {
+            "if \($0) has made those backups, run etcd-swift snapshot dismiss --line "
+                + "\(lineage.line) \(store.url). Otherwise, "
+        }
+        let restore = DataLossReport.restoreCommand(candidates: own.isEmpty ? [] : candidates)
         logger.error(
             "this cluster lacks the data of earlier backups",
             metadata: [
                 "url": "\(store.url)", "see": "troubleshooting.md#revision-went-back",
                 "recommended": .string(
-                    "to get that data back, and discard all writes since, stop all members, and "
-                        + "run \(DataLossReport.restoreCommand(candidates: candidates))"),
+                    "\(dismissal ?? "")to get that data back, and discard all writes since, stop "
+                        + "all members, and run \(restore)"),
             ])
     }
 }

@@ -157,7 +157,8 @@ struct BackupInventory: Sendable {
     func unusedSegments(after deleted: StoredBackup) -> (next: BackupName, end: UInt64)? {
         let earlier = own.prefix { $0.order < deleted.order }
         guard earlier.allSatisfy(kept.contains), earlier.count < own.count else { return nil }
-        let ends = moves.filter { !earlier.isEmpty && $0.index <= deleted.name.index }.map(\.end)
+        let ends = moves.filter { !DataMove.kept(by: [$0], of: own).isDisjoint(with: earlier) }
+            .map(\.end)
         return (own[earlier.count].name, ends.max() ?? 0)
     }
 

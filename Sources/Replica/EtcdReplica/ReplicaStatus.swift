@@ -45,6 +45,7 @@ package final class ReplicaStatus: Sendable {
     private let differingValue = Locked<[MemberID]>([])
     private let outvotedValue = Locked<[MemberID]>([])
     private let isOutvotedValue = Atomic(false)
+    private let awaitsComparisonValue = Atomic(false)
     private let damageValue = Locked<StorageCorruption?>(nil)
     private let failureTopicValue = Locked<AdviceTopic?>(nil)
     private let healedWALValue = Locked<WALHealing.Finding?>(nil)
@@ -242,6 +243,13 @@ package final class ReplicaStatus: Sendable {
     /// Whether this member is one of them. It then serves no keys, gives up its leadership, and
     /// gives its data to no peer and to no scheduled backup. It still votes and applies entries.
     package var isOutvoted: Bool { isOutvotedValue.load(ordering: .sequentiallyConsistent) }
+
+    /// Whether the member's first comparison has yet to end, and etcd has used its database, so
+    /// that no checksum vouches for it. Scheduled backups wait meanwhile. `KeyComparison` sets it.
+    package var awaitsComparison: Bool {
+        get { awaitsComparisonValue.load(ordering: .sequentiallyConsistent) }
+        set { awaitsComparisonValue.store(newValue, ordering: .sequentiallyConsistent) }
+    }
 
     /// Sets `outvotedMembers` and `isOutvoted`. `KeyComparison` calls it.
     package func publish(outvoted members: [MemberID], local: MemberID) {

@@ -33,8 +33,10 @@ def is_refusal(answer):
 def start_all(cluster, *flags):
     for member in cluster.members:
         member.flags += flags
-        member.start()
-    wait_for_log(cluster.members[0], DIFFERS)
+    # The first comparison of the wrong member has a majority.
+    for member in [each.start() for each in cluster.members[1:]]:
+        member.wait_ready()
+    wait_for_log(cluster.members[0].start(), DIFFERS)
     for member in cluster.members[1:]:
         wait_for_log(member.wait_ready(), "other members differ from the majority")
     return cluster.members
@@ -107,9 +109,9 @@ def test_backups(from_etcd, tmp_path):
     store.mkdir()
     wrong, *right = start_all(from_etcd[0], *backing_up(f"file://{store}"), "--backup-archive-interval=1s")
     await_backups(2, *right)
-    kept, made = set(store.glob("*.db")), wrong.log().count('"saved backup"')
+    kept = set(store.glob("*.db"))
     await_backups(4, *right)
-    assert kept < set(store.glob("*.db")) and wrong.log().count('"saved backup"') == made
+    assert kept < set(store.glob("*.db")) and '"saved backup"' not in wrong.log()
 
     # A member that stops uploads what the archive lacks, but its hashes would spoil a replay.
     assert put(right[0], "last", "1")

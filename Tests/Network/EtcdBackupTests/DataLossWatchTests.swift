@@ -97,6 +97,17 @@ import Testing
         }
     }
 
+    @Test("The advice does not choose the line of another cluster")
+    func otherCluster() async throws {
+        let other = BackupLineage(
+            cluster: 9, member: 2, index: 1, revision: 1, branch: 1, beganEmpty: true)
+        try await store.write("\(other.name(at: clock.now().wall, process: 1))", text: "-")
+        #expect(try await start(line: 2)())
+        let messages = log.fields(of: "this cluster lacks the data of earlier backups")
+        let advice = try #require(messages.first?["recommended"])
+        #expect(advice.contains("dismiss --line 2 ") && advice.hasSuffix("restore --move-aside"))
+    }
+
     @Test("After two losses in a row, the advice still names the backup line with the data")
     func twoLosses() async throws {
         for line: UInt32 in 1...3 {

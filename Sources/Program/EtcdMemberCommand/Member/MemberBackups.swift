@@ -61,7 +61,7 @@ struct MemberBackups: Sendable {
                         "see": "troubleshooting.md#the-backup-directory-is-temporary",
                     ])
             }
-            while !isPublished(), !Task.isCancelled {
+            while !isPublished() || replica.status.awaitsComparison, !Task.isCancelled {
                 try? await Task.sleep(for: .milliseconds(100))
             }
             let watch = DataLossWatch(

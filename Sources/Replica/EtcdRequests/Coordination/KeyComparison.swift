@@ -76,6 +76,8 @@ package struct KeyComparison: CoordinatedProcedure {
         self.logger = logger
         disputes = DisputeReview(handler: handler, logger: logger)
         differing.outvoted = handler.status.outvotedMembers
+        handler.status.awaitsComparison =
+            handler.v3.lastEntryOfEtcd > 0 && handler.members.list.count > 1
     }
 
     /// The longest time from startup or a received snapshot to the next round.
@@ -115,6 +117,7 @@ package struct KeyComparison: CoordinatedProcedure {
         // A member that replays its WAL may list only itself, but does not lead.
         if handler.members.list.count == 1, handler.status.raftState == .leader {
             publish(DifferingMembers())
+            handler.status.awaitsComparison = false
             disputes.endRound { _ in .conclusive }
         }
         let isBegun = !hasNewDatabase && handler.v3.comparisons.latest?.index ?? 0 > comparedIndex
@@ -165,6 +168,7 @@ package struct KeyComparison: CoordinatedProcedure {
         let pause = min(periodMilliseconds, max(pauseMilliseconds, 2 * retryMilliseconds))
         retryMilliseconds = isAgreed && silent.isEmpty ? 0 : pause
         restsUntil = now.advanced(byMilliseconds: max(pauseMilliseconds, 10 * hashMilliseconds))
+        handler.status.awaitsComparison = false
         absent = (silent, now.advanced(byMilliseconds: pause))
         nextRound = now.advanced(byMilliseconds: isAgreed ? periodMilliseconds : pause)
         return sleep(now)

@@ -84,7 +84,7 @@ extension Diagnosis {
                     .problem, "database-replaced",
                     "a snapshot of other data has replaced the database of \(member.title)",
                     evidence: "etcd_swift_kept_databases is above 0",
-                    next: .log(matching: "snapshot of other data", member: member.title))
+                    next: .log(matching: "'of other data'", member: member.title))
             }
             guard let time = metrics["etcd_swift_repair_last_timestamp_seconds"], time > 0,
                 Double(measured.now) - time < 86_400
