@@ -124,8 +124,12 @@ package struct DataLossWatch: Sendable {
         if metrics.lossReport == .open { return }
         metrics.lossReport = .open
         // `--line` overrides the restore's check for another cluster, so it names only our own.
-        let own = files.compactMap { BackupName($0.name) }
-            .filter { $0.cluster == lineage.clusterText && candidates.contains($0.line) }
+        let names = Set(files.map(\.name))
+        let own = BackupLine.all(in: files.compactMap(StoredBackup.init)).filter {
+            candidates.contains($0.id)
+                && ($0.newest.name.cluster == lineage.clusterText
+                    || LossCheck.hasRun($0, as: bootstrapID, names))
+        }
         let isMoved = files.contains {
             DataMove($0.name).map { candidates.contains($0.line) } == true
         }
@@ -134,7 +138,7 @@ package struct DataLossWatch: Sendable {
             "if \($0) has made those backups, run etcd-swift snapshot dismiss --line "
                 + "\(lineage.line) \(store.url). Otherwise, "
         }
-        let restore = DataLossReport.restoreCommand(candidates: own.isEmpty ? [] : candidates)
+        let restore = DataLossReport.restoreCommand(candidates: Set(own.map(\.id)))
         logger.error(
             "this cluster lacks the data of earlier backups",
             metadata: [
