@@ -138,6 +138,7 @@ def test_end_of_encryption(start, url, tmp_path):
     await_backups(1, member.start(["--backup-url", f"{url}-plain"]))
 
 
+@pytest.mark.long_except("path")
 @pytest.mark.parametrize("place", ["path", "machine"])
 def test_copy_of_a_stopped_member(start, closing, url, tmp_path, place):
     """The last backups of production stay, with its last writes in the archive, although the copy restarts."""
