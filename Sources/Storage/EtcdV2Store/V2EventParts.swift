@@ -18,6 +18,8 @@ package struct V2EventParts {
         case endOfFile(V2NodeView)
         /// A child of a listed directory, or a group of them, with the levels to list below it.
         case child(V2Node, levels: Int)
+        /// A listed file whose value the preceding steps keep in memory. It has no text.
+        case kept(V2Node)
         /// The rest of a directory after its children.
         case endOfList(V2NodeView)
     }
@@ -87,8 +89,12 @@ package struct V2EventParts {
     /// these nodes were changed or deleted. The time is in proportion to the changes.
     package func oldBlocks(beside present: V2Image) -> [V2Block] {
         var blocks: [V2Block] = []
-        for case .child(let node, _) in steps {
-            node.addOldBlocks(beside: present.root.parent(of: node.path), to: &blocks)
+        for step in steps {
+            switch step {
+            case .child(let node, _), .kept(let node):
+                node.addOldBlocks(beside: present.root.parent(of: node.path), to: &blocks)
+            case .text, .node, .value, .endOfFile, .endOfList: continue
+            }
         }
         return blocks
     }
@@ -121,6 +127,7 @@ package struct V2EventParts {
                 bytes.append(UInt8(ascii: ","))
             }
             write(node, levels: levels)
+        case .kept: break
         case .endOfList(let node):
             if !exchange(&awaitsFirstChild, with: false) { bytes.append("],") }
             node.writeIndexes(into: &bytes)
@@ -139,6 +146,7 @@ package struct V2EventParts {
     private mutating func write(_ node: V2Node, levels: Int) {
         var view = node.view(now: now)
         if node.value.count > valueBytesMax { view.value = node.value.prefix(valueBytesMax) }
+        if !Self.isShort(view) { steps.append(.kept(node)) }
         guard levels > 0, !node.items.isEmpty else { return write(view) }
         view.writeKey(into: &bytes, style)
         view.writeAttributes(into: &bytes)

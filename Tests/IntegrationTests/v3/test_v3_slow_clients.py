@@ -189,6 +189,9 @@ def test_v2_values_count_once(member, closing):
         wire.send(rawhttp.encode("GET", "/v2/keys/d"))
         assert not wire.silent(30)
     assert member.request("DELETE", "/v2/keys/d?recursive=true").status == 200
+    # Each list counts the values that the store has lost, ten times a second.
+    harness.eventually(lambda: little_memory.metric(member) > 8 * MIB, 20, "counted values")
+    time.sleep(0.5)
     assert 8 * MIB < little_memory.metric(member) < 16 * MIB
     assert [len(node["value"]) for node in wires[0].response().json()["node"]["nodes"]] == [MIB] * 8
     for wire in wires:

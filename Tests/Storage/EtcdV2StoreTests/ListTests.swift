@@ -62,4 +62,25 @@ struct ListTests {
         try store.remove("/d")
         #expect((5_700_000..<6_400_000).contains(kept))
     }
+
+    @Test("a list keeps a value until its last part is written", arguments: [false, true])
+    func partlyWrittenValue(isDeleted: Bool) throws {
+        let store = V2Store()
+        let keys = ["/d/a", "/d/sub/b"]
+        for key in keys { try store.put(key, String(repeating: "v", count: 500_000)) }
+        var parts = parts(try store.find(Bytes("/1/d"), recursive: true))
+        var kept: Int { parts.oldBlocks(beside: store.image).reduce(0) { $0 + $1.bytes } }
+        _ = parts.next(bytes: 100_000)
+        #expect(kept == 0)
+        if isDeleted {
+            try store.remove("/d")
+        } else {
+            for key in keys { try store.put(key, "new") }
+        }
+        #expect((1_000_000..<1_010_000).contains(kept))
+        _ = parts.next(bytes: 500_000)
+        #expect((500_000..<510_000).contains(kept))
+        _ = parts.next(bytes: 500_000)
+        #expect(kept == 0)
+    }
 }
