@@ -19,9 +19,7 @@ package struct PeerInbox: PeerTransportDelegate {
         self.removed = removed
     }
 
-    package func receive(_ messages: [Message]) {
-        _ = mailboxes.consensus.post(.messages(messages))
-    }
+    package func receive(_ messages: [Message]) { _ = mailboxes.deliver(messages) }
 
     package func peerUnreachable(_ id: MemberID) {
         _ = mailboxes.consensus.post(.peerUnreachable(id))

@@ -2,6 +2,7 @@
 //  for reading during the transfer.
 
 import EtcdBackend
+import EtcdProto
 package import EtcdReplica
 package import EtcdTransport
 package import Raft
@@ -10,10 +11,13 @@ extension PeerTransport {
     /// Sends Raft messages. Each snapshot message is sent with the database that the apply role has
     /// pinned for it.
     package func send(_ messages: [Message], databases: SnapshotDatabases) {
-        guard messages.contains(where: { $0.kind == .snapshot }) else { return send(messages) }
-        send(messages.filter { $0.kind != .snapshot })
-        for message in messages where message.kind == .snapshot {
-            let image = databases.take(for: message.to).map {
+        func hasDatabase(_ message: Message) -> Bool {
+            message.kind == .snapshot && !message.carriesV2Keys
+        }
+        guard messages.contains(where: hasDatabase) else { return send(messages) }
+        send(messages.filter { !hasDatabase($0) })
+        for message in messages where hasDatabase(message) {
+            let image = databases.take(for: message).map {
                 SnapshotImage(pinned: $0) { [peer = message.to] count, isComplete in
                     databases.noteSent(count, to: peer, isComplete: isComplete)
                 }

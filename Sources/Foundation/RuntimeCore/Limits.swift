@@ -59,12 +59,8 @@ package enum Limits {
     /// The size of the longest valid WAL record. A greater length means that the length field is
     /// torn.
     package static let walRecordBytesMax = 256 << 20
-    /// The largest v2 store that a member accepts from another member, after decompression.
-    package static let v2StoreBytesMax = 2_147_483_647
     /// A saved v2 store that has only the membership is far smaller than this.
     package static let membershipBytesMax = 4 << 20
-    /// The largest compressed v2 store that a leader sends. It has to fit into a WAL record.
-    package static let v2ContentBytesMax = 128 << 20
     /// The number of v2 events that are kept for watchers that start in the past (etcd's value).
     package static let v2EventHistoryMax = 1_000
     /// The most bytes of these events.

@@ -22,13 +22,13 @@ extension Message {
     }
 
     package func encode(into output: inout [UInt8]) {
-        encode(into: &output) { $0.append(contentsOf: $1) }
+        encode(into: &output, appendSnapshotData: Snapshot.appendWhole)
     }
 
     /// - Parameter appendSnapshotData: called at the place of the snapshot's data, if there is any.
     ///   The caller may leave the data out, and insert it later.
     package func encode(
-        into output: inout [UInt8], appendSnapshotData: (inout [UInt8], Bytes) -> Void
+        into output: inout [UInt8], appendSnapshotData: (inout [UInt8], LongBytes) -> Void
     ) {
         output.appendField(1, kind.rawValue)
         output.appendField(2, to.rawValue)
@@ -86,4 +86,17 @@ extension Message {
         }
         self = message
     }
+
+    /// Decodes a message without reading the data of its snapshot.
+    package static func decode(_ bytes: LongBytes) throws -> Message {
+        let (field, others) = try bytes.split(field: 9)
+        var message = try Message(decoding: others)
+        let snapshot = try Snapshot.decode(field)
+        if snapshot.metadata.index > 0 { message.snapshot = snapshot }
+        return message
+    }
+
+    /// Whether this is not a message for Raft, but the leader's v2 keys in the form of a snapshot
+    /// without a database (V2Keys.md).
+    package var carriesV2Keys: Bool { kind == .snapshot && !context.isEmpty }
 }

@@ -146,10 +146,20 @@ extension Snapshot {
     }
 
     package func encode(into output: inout [UInt8]) {
-        encode(into: &output) { $0.append(contentsOf: $1) }
+        encode(into: &output, appendData: Self.appendWhole)
     }
 
-    func encode(into output: inout [UInt8], appendData: (inout [UInt8], Bytes) -> Void) {
+    /// Appends all of the data. Members do not use it for data that may be in a file.
+    static func appendWhole(_ output: inout [UInt8], _ data: LongBytes) {
+        guard let bytes = try? data.read(limit: .max) else {
+            preconditionFailure("The data of a snapshot must be in memory.")
+        }
+        output.append(contentsOf: bytes)
+    }
+
+    /// - Parameter appendData: called at the place of the data, if there is any.
+    package func encode(into output: inout [UInt8], appendData: (inout [UInt8], LongBytes) -> Void)
+    {
         if !data.isEmpty {
             output.appendHeader(1, count: data.count)
             appendData(&output, data)
@@ -170,5 +180,11 @@ extension Snapshot {
             }
         }
         self.init(metadata: metadata, data: data)
+    }
+
+    /// Decodes a snapshot without reading its data.
+    package static func decode(_ bytes: LongBytes) throws -> Snapshot {
+        let (data, others) = try bytes.split(field: 1)
+        return Snapshot(metadata: try Snapshot(decoding: others).metadata, data: data)
     }
 }

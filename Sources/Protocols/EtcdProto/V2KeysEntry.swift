@@ -18,16 +18,23 @@ package enum V2KeysEntry: Sendable, Hashable {
             self.storeIndex = storeIndex
             self.checksum = checksum
         }
+
+        fileprivate func encode(into output: inout [UInt8]) {
+            output.appendField(5, storeIndex)
+            output.appendField(6, UInt64(checksum))
+        }
     }
 
     /// A request of a client, or the leader's request to delete expired keys.
     case request(V2Request)
-    /// Reject v2 writes until the next `content` entry. Clients receive the reason.
-    case suspend(reason: String)
-    /// Replace the store on every member, and accept requests again. `store` is compressed. `term`
-    /// is the term in which the leader saved its store. If the Raft entry has another term, it is
-    /// ignored, because further requests may have been applied since the store was saved. A member
-    /// whose current copy has the same `digest` keeps that copy.
+    /// Reject v2 writes until the next `content` entry. Clients receive the reason. If no copy is
+    /// current, the leader sets `chosen`: the copies with that digest become the current ones.
+    case suspend(reason: String, chosen: Digest? = nil)
+    /// Accept requests again, on the members whose current copy has the `digest`. It is ignored
+    /// unless the Raft entry has the `term` in which the leader took that digest.
+    ///
+    /// `store` is empty. In an older WAL it is the leader's compressed store, which
+    /// replaces the other copies.
     case content(store: Bytes, term: Term, digest: Digest? = nil)
 
     package init(decoding bytes: Bytes) throws(ProtobufError) {
@@ -49,6 +56,7 @@ package enum V2KeysEntry: Sendable, Hashable {
             }
         }
         let digest = storeIndex.map { Digest(storeIndex: $0, checksum: checksum) }
+        if case .suspend(let reason, _) = entry { entry = .suspend(reason: reason, chosen: digest) }
         if let store { entry = .content(store: store, term: term, digest: digest) }
         // A later release has written this entry and applied it, so it must not be skipped.
         guard let entry else { throw .invalidValue(field: InternalRaftRequest.v2KeysField, 0) }
@@ -64,14 +72,13 @@ package enum V2KeysEntry: Sendable, Hashable {
             output.reserveCapacity(content.count + 6)
             output.appendHeader(1, count: content.count)
             output.append(contentsOf: content)
-        case .suspend(let reason):
+        case .suspend(let reason, let digest):
             output.appendField(2, reason)
+            digest?.encode(into: &output)
         case .content(let store, let term, let digest):
             output.appendField(3, store)
             output.appendField(4, term.rawValue)
-            guard let digest else { return }
-            output.appendField(5, digest.storeIndex)
-            output.appendField(6, UInt64(digest.checksum))
+            digest?.encode(into: &output)
         }
     }
 }

@@ -121,6 +121,14 @@ package struct ProtobufReader: Sendable {
         }
     }
 
+    /// Skips a number, or only the length of any other field. Returns that length, which may exceed
+    /// the message.
+    mutating func skipHead() throws(ProtobufError) -> UInt64? {
+        if wireType == .lengthDelimited { return try rawVarint() }
+        try skip()
+        return nil
+    }
+
     private func expect(_ type: WireType) throws(ProtobufError) {
         if wireType != type { throw .unexpectedWireType(field: field, offset: offset) }
     }

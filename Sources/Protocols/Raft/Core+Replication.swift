@@ -146,39 +146,6 @@ extension Core {
         return true
     }
 
-    /// Begins to replace the state of a member whose log is up to date. Returns false if that
-    /// cannot begin now.
-    ///
-    /// A member ignores a snapshot whose last entry it has. So the leader withholds its entries
-    /// until the others have committed a later one, and then sends an ordinary snapshot. That is no
-    /// more than a loss of messages, so it is safe. It needs a quorum without the member.
-    mutating func replaceState(of receiver: MemberID) -> Bool {
-        let ready = tracker.members.filter { $0.state == .replicate && $0.silentTicks <= 1 }
-        let others = ready.filter { $0.withheld == nil && $0.id != receiver }.map(\.id)
-        guard raftState == .leader, receiver != id, leadTransferee == .none,
-            let member = tracker.position(of: receiver), tracker.isQuorum(others + [id]),
-            ready.contains(where: { $0.id == receiver && $0.withheld == nil })
-        else { return false }
-        tracker.members[member].withheld = (log.lastIndex, settings.electionTicks)
-        appendOwn(Entry(term: term, index: log.lastIndex.next))
-        broadcastAppend()
-        return true
-    }
-
-    /// Requests the snapshot for `replaceState`, or gives up because the cluster may need the
-    /// member to commit. Call it at each tick.
-    mutating func continueReplacement(_ member: Int) {
-        let progress = tracker.members[member]
-        guard let withheld = progress.withheld, !progress.snapshotWanted else { return }
-        if log.applied > withheld.after {
-            tracker.members[member].snapshotWanted = true
-            snapshotsWanted.append(progress.id)
-        } else {
-            tracker.members[member].withheld =
-                withheld.ticks > 1 ? (withheld.after, withheld.ticks - 1) : nil
-        }
-    }
-
     /// Sends the snapshot that the driver has made for `receiver`. Returns false if it is no longer
     /// needed.
     mutating func provideSnapshot(_ snapshot: Snapshot, to receiver: MemberID) -> Bool {
@@ -186,7 +153,6 @@ extension Core {
             tracker.members[member].snapshotWanted
         else { return false }
         tracker.members[member].snapshotWanted = false
-        tracker.members[member].withheld = nil
         let progress = tracker.members[member]
         // The member may have caught up in the meantime, and a snapshot older than its log is
         // useless.
@@ -340,7 +306,6 @@ extension Core {
             // The driver could not create the requested snapshot: allow another request.
             if succeeded { return }
             tracker.members[member].snapshotWanted = false
-            tracker.members[member].withheld = nil
             return
         }
         if succeeded {

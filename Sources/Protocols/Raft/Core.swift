@@ -164,7 +164,6 @@ struct Core: ~Copyable {
         heartbeatElapsed += 1
         for member in tracker.members.indices {
             tracker.members[member].silentTicks += 1
-            continueReplacement(member)
         }
         electionElapsed += 1
         if electionElapsed >= settings.electionTicks {

@@ -80,11 +80,15 @@ package struct SnapshotMetadata: Sendable, Hashable {
 /// it, stay small.
 package final class Snapshot: Sendable, Equatable {
     package let metadata: SnapshotMetadata
-    package let data: Bytes
+    package let data: LongBytes
 
-    package init(metadata: SnapshotMetadata, data: Bytes = .empty) {
+    package init(metadata: SnapshotMetadata, data: LongBytes) {
         self.metadata = metadata
         self.data = data
+    }
+
+    package convenience init(metadata: SnapshotMetadata, data: Bytes = .empty) {
+        self.init(metadata: metadata, data: LongBytes(data))
     }
 
     package static func == (left: Snapshot, right: Snapshot) -> Bool {

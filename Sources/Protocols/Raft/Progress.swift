@@ -83,9 +83,6 @@ struct Progress: Sendable {
     private var previous: LogPosition?
     /// Whether a snapshot for this member has been requested from the driver and not provided yet.
     var snapshotWanted = false
-    /// Set while the member gets no entries, so that it will accept a snapshot: the last entry that
-    /// it may have, and the ticks that the leader still waits for a later one to be committed.
-    var withheld: (after: LogIndex, ticks: Int)?
     /// Whether the member has responded since the last quorum check.
     var recentActive = false
     /// The leader's ticks since the last response of the member, or since the start of the term.
@@ -118,7 +115,7 @@ struct Progress: Sendable {
     var previousTerm: Term? { previous?.index == next - 1 ? previous?.term : nil }
 
     /// True if an append must not be sent now.
-    var isPaused: Bool { state == .snapshot || flowPaused || withheld != nil }
+    var isPaused: Bool { state == .snapshot || flowPaused }
 
     /// Resets the progress at the start of a term.
     mutating func reset(next: LogIndex, match: LogIndex) {
@@ -250,7 +247,7 @@ struct Progress: Sendable {
         MemberProgress(
             id: id, match: match, next: next, state: state, recentActive: recentActive,
             isLearner: isLearner,
-            needsSnapshot: snapshotWanted || withheld != nil || state == .snapshot,
+            needsSnapshot: snapshotWanted || state == .snapshot,
             silentTicks: silentTicks, acknowledgedBytes: acknowledgedBytes)
     }
 
@@ -258,7 +255,6 @@ struct Progress: Sendable {
         self.state = state
         flowPaused = false
         hasProbed = false
-        withheld = nil
         termMax = Term(.max)
         pendingSnapshot = 0
         inflights.removeAll()

@@ -158,13 +158,6 @@ package struct RawNode: ~Copyable {
         core.provideSnapshot(snapshot, to: member)
     }
 
-    /// Makes a member take a snapshot, although it lacks no entries. Returns false if the others
-    /// are no quorum without it, or if it is not replicating. The attempt ends without a snapshot
-    /// if no entry is applied within an election timeout.
-    package mutating func replaceState(of member: MemberID) -> Bool {
-        core.replaceState(of: member)
-    }
-
     /// Provides the next of the entries that were passed without their data at the start.
     package mutating func complete(_ entries: [Entry]) { core.log.complete(entries) }
 

@@ -206,26 +206,13 @@ package final class Replica: Sendable {
     }
 
     package func makeApplyRole(v3: V3State, peers: (any PeerConnectivity)? = nil) -> ApplyRole {
-        var role = ApplyRole(
-            settings: ApplyRole.Settings(
-                snapshotCount: configuration.snapshotCount,
-                maxLearners: configuration.maxLearners, name: configuration.name,
-                clientURLs: configuration.clientURLs,
-                electionMilliseconds: configuration.electionMilliseconds,
-                heartbeatMilliseconds: configuration.heartbeatMilliseconds,
-                slowApplyMilliseconds: configuration.slowApplyMilliseconds,
-                snapshotDirectory: configuration.snapshotDirectory,
-                compaction: configuration.compaction, outageFile: configuration.outageFile),
-            start: ApplyRole.Start(
-                index: snapshot.index, term: snapshot.term, confState: snapshot.confState),
-            v2State: v2State, v3: v3, members: members, registry: registry, status: status,
-            metrics: metrics, databases: databases, ids: ids, clock: clock, logger: logger,
-            now: clock.now())
-        role.peers = peers
-        role.recorder = configuration.archive.map {
-            ArchiveRecorder($0, of: v3, maxLearners: configuration.maxLearners, now: clock.now())
-        }
-        role.recorder?.restart(after: snapshot.index)
-        return role
+        let settings = ApplyRole.Settings(
+            maxLearners: configuration.maxLearners, name: configuration.name,
+            clientURLs: configuration.clientURLs,
+            electionMilliseconds: configuration.electionMilliseconds,
+            heartbeatMilliseconds: configuration.heartbeatMilliseconds,
+            slowApplyMilliseconds: configuration.slowApplyMilliseconds,
+            compaction: configuration.compaction, outageFile: configuration.outageFile)
+        return ApplyRole(of: self, settings: settings, start: snapshot, v3: v3, peers: peers)
     }
 }

@@ -96,8 +96,6 @@ package enum ConsensusInput: Sendable {
     /// failure, if it cannot make the snapshot, for example on a full disk.
     case snapshotSent(MemberID, succeeded: Bool)
     case transferLeadership(to: MemberID)
-    /// Send this follower a snapshot, because it has no current copy of the v2 keys.
-    case replaceV2Keys(of: MemberID)
     /// This member is about to stop. If it leads, it should transfer its leadership.
     case stopping
     /// Promote this learner to a voter if it has nearly all of the leader's Raft log. If the
@@ -193,13 +191,16 @@ package enum ApplyInput: Sendable {
     case outagesSaved
     /// The fsyncs of a database commit are finished.
     case databaseSynced(CommitSync)
-    /// Replace the v2 keys of all members by those of this member, which must be the leader.
-    case proposeV2KeysContent
-    indirect case v2KeysCompressed(V2KeysContent.Saved)
+    /// A task of the leader.
+    indirect case shareV2Keys(V2Sharing.Task)
+    /// The v2 keys have been encoded for these members.
+    indirect case v2KeysEncoded(Result<SentV2Keys, FileError>, for: [MemberID])
+    /// A message of the leader that carries its v2 keys.
+    indirect case v2KeysReceived(Message)
     /// The file of a snapshot with many v2 keys has been written, unless there is an error.
     indirect case snapshotWritten(SnapshotMetadata, WALError?)
-    /// A snapshot with many v2 keys has been encoded for a follower.
-    indirect case snapshotEncoded(Snapshot, BackendSnapshot, peer: MemberID)
+    /// A snapshot with many v2 keys has been encoded for these followers.
+    indirect case snapshotEncoded(Result<Snapshot, WALError>, BackendSnapshot, for: [MemberID])
     /// The member is about to stop: save a snapshot that etcd would need, and close the WAL.
     case stopping
     /// The member is stopping: close the database, and fail all waiting requests.
@@ -215,11 +216,15 @@ package enum ApplyOutput: Sendable {
     indirect case log(WALInput)
     indirect case peers(PeerChange)
     case event(ReplicaEvent)
+    /// Messages for peers that carry the v2 keys.
+    case send([Message])
     /// Run this on a background thread, and post the result to the apply role.
     case background(@Sendable () -> ApplyInput)
     /// The same, on a thread that no scan of the database occupies.
     case encodeSnapshot(@Sendable () -> ApplyInput)
-    /// Run these fsyncs on a thread without long-running work, and then post `.databaseSynced`.
+    /// The same for an fsync, on a thread without long-running work.
+    case sync(@Sendable () -> ApplyInput)
+    /// Run these fsyncs on that thread, and then post `.databaseSynced`.
     case syncDatabase(CommitSync)
 }
 

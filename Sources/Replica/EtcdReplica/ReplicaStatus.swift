@@ -58,8 +58,6 @@ package final class ReplicaStatus: Sendable {
     private let leaderOutagesValue = Locked<Bytes?>(nil)
     let revocations = PendingRevocations()
     package let retention = WALRetention()
-    /// For each follower without v2 keys, the number of consecutive snapshots that have failed.
-    package let failedV2Snapshots = Locked<[MemberID: Int]>([:])
 
     package init() {}
 

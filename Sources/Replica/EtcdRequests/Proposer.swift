@@ -147,9 +147,6 @@ package final class Proposer: Sendable {
         _ = consensus.post(.transferLeadership(to: target))
     }
 
-    /// Asks the consensus role to send a snapshot to a follower that has lost its v2 keys.
-    func replaceV2Keys(of follower: MemberID) { _ = consensus.post(.replaceV2Keys(of: follower)) }
-
     /// Tells the other members that this member is about to stop, and transfers leadership if it
     /// leads. Returns false if the mailbox of the consensus role is full.
     func announceStop() -> Bool { consensus.post(.stopping) }

@@ -34,8 +34,8 @@ package struct V2KeysStatus: Sendable, Hashable {
     var readError: String? {
         isCurrent
             ? nil
-            : "etcdserver: this member has no current copy of the v2 keys; it receives one when all"
-                + " members of the cluster are up and can store them"
+            : "etcdserver: this member has no current copy of the v2 keys; it receives one from"
+                + " a leader that has one, or when all members are up and can store them"
     }
 
     /// The error for a write; `nil` if the keys are writable.

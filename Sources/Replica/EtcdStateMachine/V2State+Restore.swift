@@ -17,7 +17,7 @@ extension V2State {
     /// in the snapshot.
     ///
     /// Snapshots of etcd 3.6 and later contain only the membership. The present keys then stay, but
-    /// are marked as not current. Call `restore(_:databaseIndex:membership:)` next.
+    /// are marked as not current. Restore the copy in the database next.
     ///
     /// Use in the apply role, or before the roles start.
     ///
@@ -28,7 +28,7 @@ extension V2State {
         let store: V2Store
         let cluster: Cluster
         do {
-            store = V2Store(try V2Image(saved: snapshot.data))
+            store = V2Store(try V2Image(saved: snapshot.data, memory: shares))
             cluster = try ClusterRecords.cluster(in: store)
         } catch {
             return .failure(RestoreError(description: "\(error)"))
@@ -80,46 +80,59 @@ extension V2State {
     }
 
     /// Replaces the keys in memory, which are those of the newest snapshot, with those in the
-    /// database if these are newer, as they usually are.
+    /// database if these are newer, as they usually are. It never holds both.
     ///
     /// - Parameters:
-    ///   - record: the copy in the database.
+    ///   - record: the status of the copy in the database, whose checksums have been verified.
     ///   - databaseIndex: the applied index of the database.
     ///   - membership: the membership as of the snapshot.
+    ///   - load: returns that copy.
     /// - Returns: the addresses of the watches that this has ended.
     @discardableResult
     package func restore(
-        _ record: SavedV2Keys, databaseIndex: LogIndex, membership: Cluster
-    ) -> [ReplyAddress] {
-        content.write { content in
-            let saved = V2Store(record.image)
-            let present = content.status
-            var status = record.status
-            // The saved keys may belong to another Raft log, if etcd has restored this database.
-            let isOfThisLog =
-                status.index <= databaseIndex
-                && (status.index != present.index || status.term == present.term)
-            if isOfThisLog, status.index >= present.index {
-                if !status.isCurrent, !present.isCurrent, present.lastChange > status.lastChange {
-                    return []
-                }
+        _ record: V2KeysStatus, databaseIndex: LogIndex, membership: Cluster,
+        load: () throws -> V2Image?
+    ) rethrows -> [ReplyAddress] {
+        let present = status
+        var status = record
+        // The saved keys may belong to another Raft log, if etcd has restored this database.
+        let isOfThisLog =
+            status.index <= databaseIndex
+            && (status.index != present.index || status.term == present.term)
+        let continues = isOfThisLog && status.index >= present.index
+        let mayBeNewer =
+            if continues {
+                status.isCurrent || present.isCurrent || status.lastChange >= present.lastChange
+            } else if present.isCurrent {
+                content.read { ClusterRecords.isMembershipOnly($0.store) }
             } else {
-                let isNewer =
-                    present.isCurrent
-                    ? ClusterRecords.hasKeys(saved)
-                        && ClusterRecords.isMembershipOnly(content.store)
-                    : min(status.lastChange, present.index) > present.lastChange
-                guard isNewer else { return [] }
-                status.lastChange = min(status.lastChange, present.index)
-                status.index = present.index
-                status.term = present.term
-                status.outdate()
-                ClusterRecords.match(membership, in: saved)
+                min(status.lastChange, present.index) > present.lastChange
             }
-            content.store.replace(by: saved.image)
-            content.status = status
-            // The saved index may refer to another, longer Raft log.
-            noteBareRequest(at: max(min(status.lastBareRequest, status.index), lastBareRequest))
+        guard mayBeNewer else { return [] }
+        if content.read({ $0.store.nodeCount > 0 }) { releaseKeys() }
+        guard let image = try load() else { return [] }
+        let saved = V2Store(image)
+        if !continues {
+            if present.isCurrent, !ClusterRecords.hasKeys(saved) { return [] }
+            status.lastChange = min(status.lastChange, present.index)
+            status.index = present.index
+            status.term = present.term
+            status.outdate()
+            ClusterRecords.match(membership, in: saved)
+        }
+        // The saved index may refer to another, longer Raft log.
+        noteBareRequest(at: max(min(status.lastBareRequest, status.index), lastBareRequest))
+        return replace(by: SavedV2Keys(status: status, image: saved.image))
+    }
+
+    /// Replaces the keys and their status.
+    ///
+    /// - Returns: the addresses of the watches that this has ended.
+    @discardableResult
+    package func replace(by copy: SavedV2Keys) -> [ReplyAddress] {
+        content.write { content in
+            content.store.replace(by: copy.image)
+            content.status = copy.status
             return endWatches(&content)
         }
     }
@@ -140,18 +153,18 @@ extension V2State {
         }
     }
 
-    /// Replaces the keys by the leader's, which all members receive with the entry at `index`.
+    /// Makes the keys the current ones as of the entry at `index`.
     ///
-    /// - Parameter image: `nil` if the present keys are equal to the leader's.
+    /// - Parameter image: replaces the present keys, unless it is `nil`.
     /// - Returns: the addresses of the watches that this has ended.
     @discardableResult
-    package func replace(by image: V2Image?, at index: LogIndex, membership: Cluster)
-        -> [ReplyAddress]
-    {
+    package func replace(
+        by image: V2Image?, at index: LogIndex, membership: Cluster, suspension: String? = nil
+    ) -> [ReplyAddress] {
         content.write { content in
             if let image { content.store.replace(by: image) }
             ClusterRecords.match(membership, in: content.store)
-            content.status.suspension = nil
+            content.status.suspension = suspension
             content.status.isCurrent = true
             content.status.lastChange = index
             return endWatches(&content)

@@ -18,6 +18,7 @@ package final class V2State: Sendable {
 
     private static let authSwitch = Bytes("/2/enabled")
 
+    let shares: MemoryShares
     let content: ReadWriteLocked<Content>
     // Copies of values in `content`, which are read without its lock. Every request reads
     // `requiresAuth`, and the apply role must not wait for readers to learn `expiration`.
@@ -28,6 +29,7 @@ package final class V2State: Sendable {
     private let writable = Atomic<Bool>(true)
     private let bareRequest = Atomic<UInt64>(0)
     private let keysEntry = Atomic<UInt64>(0)
+    private let recordsChange = Atomic<UInt64>(0)
     private let usersChange = Atomic<UInt64>(0)
     private let lastExpiry = Locked<WallTime?>(nil)
     private let unreadable = Atomic<Bool>(false)
@@ -38,6 +40,7 @@ package final class V2State: Sendable {
     private let deleted = Atomic<Bool>(false)
 
     package init(memory: MemoryShares = .unlimited) {
+        shares = memory
         content = ReadWriteLocked(Content(store: V2Store(nil, memory: memory)))
     }
 
@@ -64,6 +67,16 @@ package final class V2State: Sendable {
     }
     func noteKeysEntry(at index: LogIndex) {
         keysEntry.store(index.rawValue, ordering: .sequentiallyConsistent)
+    }
+
+    /// The index of the last entry that has changed the store although it is no `V2KeysEntry`, such
+    /// as a change of the membership. A copy from before it cannot be brought up to date.
+    package var lastOtherChange: LogIndex {
+        let records = LogIndex(recordsChange.load(ordering: .sequentiallyConsistent))
+        return max(records, lastBareRequest, status.index)
+    }
+    func noteOtherChange(at index: LogIndex) {
+        recordsChange.store(index.rawValue, ordering: .sequentiallyConsistent)
     }
 
     /// The index of the last request for the v2 users, their roles or their switch.
@@ -140,10 +153,19 @@ package final class V2State: Sendable {
 
     /// The store index and `V2Store.checksum`; `nil` if the keys are outdated.
     package var digest: V2KeysEntry.Digest? {
+        content.read { $0.status.isCurrent ? $0.digest : nil }
+    }
+    /// The same, also for outdated keys.
+    package var digestOfAnyCopy: V2KeysEntry.Digest { content.read { $0.digest } }
+
+    /// Returns whether this is the copy of which the leader has taken `digest`, while the keys were
+    /// read-only. Changes of the membership may have raised the index of a current copy since.
+    func matches(_ digest: V2KeysEntry.Digest) -> Bool {
         content.read {
-            $0.status.isCurrent
-                ? V2KeysEntry.Digest(storeIndex: $0.store.currentIndex, checksum: $0.store.checksum)
-                : nil
+            let own = $0.digest
+            return own == digest
+                || $0.status.isCurrent && own.checksum == digest.checksum
+                    && own.storeIndex > digest.storeIndex
         }
     }
 
@@ -301,6 +323,10 @@ package final class V2State: Sendable {
 }
 
 extension V2State.Content {
+    var digest: V2KeysEntry.Digest {
+        V2KeysEntry.Digest(storeIndex: store.currentIndex, checksum: store.checksum)
+    }
+
     func rejectIfOutdated() throws(V2Error) {
         if let error = status.readError { throw V2Error(.raftInternal, cause: error) }
     }

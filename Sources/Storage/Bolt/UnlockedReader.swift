@@ -5,6 +5,41 @@ package import RuntimeCore
 /// A reader of a database file that another process may be writing. It takes no lock, so it cannot
 /// delay the writer. It copies pages instead of mapping them, so the writer cannot crash it.
 package struct UnlockedReader {
+    /// The values of a bucket. It keeps the file open, and the values of the last keys in memory.
+    /// The others are read again when they are needed.
+    package final class Contents {
+        /// The most bytes of values in memory.
+        private static let keptBytesMax = 4 << 20
+
+        /// Whether all pages were valid. The keys of the other pages are missing.
+        package fileprivate(set) var isComplete = true
+        fileprivate var reader: UnlockedReader?
+        private var kept: [Bytes: Bytes] = [:]
+        private var keptBytes = 0
+        private var leaves: [Bytes: UInt64] = [:]
+
+        deinit { reader?.file.close() }
+
+        package var isEmpty: Bool { kept.isEmpty && leaves.isEmpty }
+
+        /// The value of a key; `nil` also if its page has been reused meanwhile.
+        package subscript(key: Bytes) -> Bytes? {
+            guard let number = leaves[key], let reader else { return kept[key] }
+            return try? reader.contents(of: reader.page(number), number: number, keepsAll: true)
+                .kept[key]
+        }
+
+        /// - Parameter leaf: the page from which the value can be read again, if it may be dropped.
+        fileprivate func add(_ key: Bytes, _ value: UnsafeRawBufferPointer, leaf: UInt64?) {
+            if let leaf, keptBytes >= Self.keptBytesMax {
+                leaves[key] = leaf
+            } else {
+                kept[key] = Bytes(Array(value))
+                keptBytes += value.count
+            }
+        }
+    }
+
     private let file: any File
     private let meta: Meta
 
@@ -13,33 +48,37 @@ package struct UnlockedReader {
     /// If the writer changes the bucket meanwhile, it may reuse the bucket's pages. The caller must
     /// therefore verify the values that it needs by checksums of its own, and retry if they are
     /// wrong or the call throws. The last keys are read first.
-    ///
-    /// - Returns: also whether all pages were valid. The keys of the other pages are missing.
     package static func contents(
         ofBucket name: Bytes, path: String, in fileSystem: any FileSystem
-    ) throws(BoltError) -> (values: [Bytes: Bytes], isComplete: Bool) {
+    ) throws(BoltError) -> Contents {
         let file = try withFileErrors { () throws(FileError) in
             try fileSystem.open(path, .read, permissions: 0o600)
         }
-        defer { file.close() }
+        var isKept = false
+        defer { if !isKept { file.close() } }
         let reader = UnlockedReader(file: file, meta: try Database.newestMeta(of: file, path: path))
         let root = reader.meta.rootPage
         let fileBytes = try withFileErrors { () throws(FileError) in try file.size() }
         guard Int(reader.meta.highWater) * reader.meta.pageSize <= fileBytes else {
             throw reader.invalid(root)
         }
-        let (buckets, isComplete) = try reader.contents(of: reader.page(root), number: root)
+        let buckets = try reader.contents(of: reader.page(root), number: root, keepsAll: true)
         // The pages of the latest state are never overwritten, so the list of buckets is valid if
         // no commit has happened since.
-        guard isComplete, try Database.newestMeta(of: file, path: path) == reader.meta else {
+        guard buckets.isComplete, try Database.newestMeta(of: file, path: path) == reader.meta
+        else {
             throw reader.invalid(root)
         }
-        guard let bucket = buckets[name] else { return ([:], true) }
+        guard let bucket = buckets[name] else { return Contents() }
         guard bucket.count >= Format.bucketHeaderBytes else { throw reader.invalid(root) }
         let number = bucket.withUnsafeBytes { $0.baseAddress!.word64(0) }
         // Without a root page, the bucket's only leaf follows its header.
         let inline = bucket.dropFirst(Format.bucketHeaderBytes).array
-        return try reader.contents(of: number == 0 ? inline : reader.page(number), number: number)
+        let contents = try reader.contents(
+            of: number == 0 ? inline : reader.page(number), number: number, keepsAll: number == 0)
+        contents.reader = reader
+        isKept = true
+        return contents
     }
 
     private func invalid(_ page: UInt64) -> BoltError {
@@ -67,10 +106,10 @@ package struct UnlockedReader {
     }
 
     /// Returns the elements of all leaves of the tree with the given root page.
-    private func contents(of root: [UInt8], number: UInt64) throws(BoltError) -> (
-        values: [Bytes: Bytes], isComplete: Bool
-    ) {
-        var contents: [Bytes: Bytes] = [:]
+    private func contents(of root: [UInt8], number: UInt64, keepsAll: Bool) throws(BoltError)
+        -> Contents
+    {
+        let contents = Contents()
         var pending: [UInt64] = []
         func add(_ page: [UInt8], _ number: UInt64) -> Bool {
             page.withUnsafeBytes { bytes -> Bool in
@@ -80,7 +119,8 @@ package struct UnlockedReader {
                 for index in (0..<page.count).reversed() {
                     if page.isLeaf {
                         guard let element = page.element(index) else { return false }
-                        contents[Bytes(Array(element.key))] = Bytes(Array(element.value))
+                        contents.add(
+                            Bytes(Array(element.key)), element.value, leaf: keepsAll ? nil : number)
                     } else {
                         pending.append(page.child(index))
                     }
@@ -90,7 +130,7 @@ package struct UnlockedReader {
         }
         guard add(root, number) else { throw invalid(number) }
         var seen: Set<UInt64> = [number]
-        var (position, isComplete) = (0, true)
+        var position = 0
         // Level by level, because every commit replaces branch pages, but few leaves.
         while position < pending.count {
             let next = pending[position]
@@ -101,9 +141,12 @@ package struct UnlockedReader {
                 }
             } catch {
                 guard case .corrupted = error else { throw error }
-                isComplete = false
+                contents.isComplete = false
             }
         }
-        return (contents, isComplete)
+        return contents
     }
 }
+
+@available(*, unavailable)
+extension UnlockedReader.Contents: Sendable {}

@@ -12,16 +12,24 @@ package struct V2FormatError: Error, Sendable, Hashable, CustomStringConvertible
 }
 
 extension V2Image {
-    /// Reads a saved store.
+    /// Reads a saved store, of which it holds one part at a time.
     ///
-    /// - Parameter more: returns the next part of the text after `saved`; `nil` at its end.
-    package init(saved: Bytes, more: (() -> Bytes?)? = nil) throws(V2FormatError) {
-        var reader = SavedStoreReader(json: TypedJSONReader(saved, more: more))
-        try reader.read()
-        guard let root = reader.root, root.isDirectory else { throw reader.json.error("no root") }
-        self.init(
-            root: root, history: reader.history, currentIndex: reader.currentIndex,
-            statistics: reader.statistics)
+    /// - Parameters:
+    ///   - memory: bounds the history, which can be far larger than the keys if etcd has saved it.
+    ///   - next: returns the next part of the text; `nil` at its end.
+    package init(memory: MemoryShares = .unlimited, parts next: @escaping () throws -> Bytes?)
+        throws(V2FormatError)
+    {
+        self = try SavedStoreReader.read(next) { $0.historyBytesMax = memory.v2HistoryBytes }.image
+    }
+
+    package init(saved: LongBytes, memory: MemoryShares = .unlimited) throws(V2FormatError) {
+        try self.init(memory: memory, parts: saved.makeReader())
+    }
+
+    /// Reads a saved store without the clients' keys and users, and without its history.
+    package init(restOf saved: LongBytes) throws(V2FormatError) {
+        self = try SavedStoreReader.read(saved.makeReader()) { $0.divert = { _ in } }.image
     }
 }
 
@@ -40,11 +48,10 @@ package struct V2Succession: Sendable {
     package private(set) var difference: UInt64?
 
     /// Reads `saved` without building its tree, for which there may be no memory.
-    package init(of saved: Bytes, after earlier: V2Image) throws(V2FormatError) {
+    package init(of saved: LongBytes, after earlier: V2Image) throws(V2FormatError) {
         var (sharesFile, sharesPath) = (false, false)
         var difference: UInt64?
-        var reader = SavedStoreReader(json: TypedJSONReader(saved, more: nil))
-        reader.divert = { node in
+        let compare = { (node: V2Node) in
             // A saved store has replaced the bytes that are not UTF-8.
             guard node.path.withBuffer({ $0.allSatisfy { $0 < 0x80 } }) else { return }
             let old = earlier.root.parent(of: node.path)?.child(node.name)
@@ -59,15 +66,10 @@ package struct V2Succession: Sendable {
                 sharesFile = true
             }
         }
-        try reader.read()
-        guard let root = reader.root, root.isDirectory else { throw reader.json.error("no root") }
-        rest = V2Image(
-            root: root, history: V2History(), currentIndex: reader.currentIndex,
-            statistics: reader.statistics)
+        (rest, hasKeys) = try SavedStoreReader.read(saved.makeReader()) { $0.divert = compare }
         self.sharesFile = sharesFile
         self.sharesPath = sharesPath
         self.difference = difference
-        hasKeys = reader.hasDiverted
     }
 }
 
@@ -86,8 +88,32 @@ private struct SavedStoreReader {
     /// If set, it receives the clients' keys and users instead of the tree, without their children.
     var divert: ((V2Node) -> Void)?
     var hasDiverted = false
+    /// The size beyond which the oldest events are left out, and how many have been.
+    var historyBytesMax = Int.max
+    var omittedEvents = 0
 
-    mutating func read() throws(V2FormatError) {
+    /// Reads the text that `next` returns, with a reader that `prepare` has set up.
+    static func read(
+        _ next: @escaping () throws -> Bytes?, prepare: (inout SavedStoreReader) -> Void
+    ) throws(V2FormatError) -> (image: V2Image, hasDiverted: Bool) {
+        var failure: (any Error)?
+        let json = TypedJSONReader(.empty) {
+            do { return try next() } catch { failure = error }
+            return nil
+        }
+        var reader = SavedStoreReader(json: json)
+        prepare(&reader)
+        let result = Result { () throws(V2FormatError) in try reader.read() }
+        if let failure { throw reader.json.error("\(failure)") }
+        try result.get()
+        guard let root = reader.root, root.isDirectory else { throw reader.json.error("no root") }
+        let image = V2Image(
+            root: root, history: reader.history, currentIndex: reader.currentIndex,
+            statistics: reader.statistics)
+        return (image, reader.hasDiverted)
+    }
+
+    private mutating func read() throws(V2FormatError) {
         try object { (reader, name) throws(V2FormatError) in
             switch name {
             case "Root": reader.root = try reader.node(at: Bytes("/"), depth: 0)
@@ -215,6 +241,10 @@ private struct SavedStoreReader {
             default: try reader.json.skipValue()
             }
         }
+        if omittedEvents > 0, front < slots.count, omittedEvents < size {
+            front = (front + omittedEvents) % slots.count
+            size -= omittedEvents
+        }
         guard let history = V2History(slots: slots, front: front, count: size) else {
             throw json.error("an inconsistent event queue")
         }
@@ -223,6 +253,7 @@ private struct SavedStoreReader {
 
     private mutating func events() throws(V2FormatError) -> [V2Event?] {
         var events: [V2Event?] = []
+        var bytes = 0
         guard try json.beginArray() else { return events }
         while true {
             switch try json.next(expecting: "{") {
@@ -230,6 +261,16 @@ private struct SavedStoreReader {
             case .null: events.append(nil)
             case .beginObject: events.append(try event())
             default: throw json.error("no {")
+            }
+            bytes += events.last??.savedBytes ?? 0
+            while bytes > historyBytesMax {
+                // The front of the ring is not known yet, but its oldest events have low indexes.
+                let held = events.indices.compactMap { slot in
+                    events[slot].map { (index: $0.node.modifiedIndex, slot: slot) }
+                }
+                guard held.count > 1, let oldest = held.min(by: <) else { break }
+                bytes -= events[oldest.slot].take()?.savedBytes ?? 0
+                omittedEvents += 1
             }
         }
     }

@@ -47,10 +47,18 @@ package struct V2Image: Sendable {
         return root.firstExpired(at: end) == nil ? nil : (end, left <= 0)
     }
 
-    /// Returns the saved store in one piece, identical to etcd's unless the history is very large.
+    /// Returns a small store in one piece, identical to etcd's unless the history is very large.
     package func save() -> [UInt8] {
         var parts = parts(bytes: .max, isExact: false)
         return parts.next() ?? []
+    }
+
+    /// Returns the saved store, which is in a file if it has several parts.
+    ///
+    /// - Parameter temporary: the path of that file during the call.
+    package func saved(temporary: String, in files: any FileSystem) throws(FileError) -> LongBytes {
+        var parts = parts(bytes: LongBytes.partBytes, isExact: false)
+        return try LongBytes(joining: &parts, temporary: temporary, in: files)
     }
 
     /// Returns the saved store in parts.
@@ -58,7 +66,7 @@ package struct V2Image: Sendable {
     /// - Parameters:
     ///   - bytes: a part ends with the first node or event after this size.
     ///   - isExact: whether keys and values keep the bytes that are not UTF-8. etcd replaces them,
-    ///     so only `init(saved:)` can read the result.
+    ///     so only this module can read the result.
     package func parts(bytes: Int, isExact: Bool) -> Parts { Parts(self, bytes, isExact) }
 
     /// The parts of a saved store. It releases each node that it has written.

@@ -21,6 +21,9 @@ extension V2Store {
         return (Int(keys.totals.files), keys.totals.bytes)
     }
 
+    /// The number of the clients' keys and directories.
+    package var nodeCount: Int { Int(root.child(V2Name(Bytes("1")))?.totals.count ?? 1) - 1 }
+
     /// About how much memory the nodes take. Each node counts once more than in its saved size,
     /// because the arrays of the tree may be half empty.
     package var memoryBytes: Int {

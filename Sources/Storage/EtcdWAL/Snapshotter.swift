@@ -1,22 +1,19 @@
-//  Snapshot files `{term}-{index}.snap`: an encoded Raft snapshot with a checksum.
+//  Snapshot files `{term}-{index}.snap`: saves, finds and deletes them.
 
 package import EtcdProto
-import Protobuf
 package import Raft
 package import RuntimeCore
 
 /// The snapshot files of one member. Confined to one owner and thread.
 package final class Snapshotter {
+    package typealias Corruption = EncodedSnapshot.Corruption
+
     private static let suffix = ".snap"
     /// The suffix of a database that was received from the leader. The rest of the file name is the
     /// Raft index, without a term.
     private static let databaseSuffix = ".snap.db"
     /// The prefix of incomplete files, which etcd also removes.
     private static let temporaryPrefix = "tmp"
-    /// The bytes between two fsyncs of a file that is written in parts.
-    private static let syncBytes = 4 << 20
-    /// A larger snapshot is written in parts of this size, so that it is not copied as a whole.
-    package static let partBytes = 1 << 20
 
     private let fileSystem: any FileSystem
     let directory: String
@@ -37,65 +34,20 @@ package final class Snapshotter {
     /// Writes a snapshot file, which is durable on return. Replaces a file with the same term and
     /// index. The caller must record the snapshot in the WAL before the next `purge`.
     package func save(_ snapshot: Snapshot) throws(WALError) {
-        let data = snapshot.data
-        guard data.count > Self.partBytes else {
-            return try save(Snapshotter.encode(snapshot), of: snapshot.metadata)
-        }
-        let parts = stride(from: 0, to: data.count, by: Self.partBytes).lazy.map {
-            data.dropFirst($0).prefix(Self.partBytes).array
-        }
-        try Self.save(parts, of: snapshot.metadata, to: directory, in: fileSystem)
-        try noteSaved(snapshot.metadata)
+        try save(EncodedSnapshot(snapshot))
     }
 
-    /// Returns the content of a snapshot file.
-    package static func encode(_ snapshot: Snapshot) -> [UInt8] {
-        var data: [UInt8] = []
-        data.reserveCapacity(snapshot.encodedSize)
-        snapshot.encode(into: &data)
-        let content = Bytes(data)
-        var file: [UInt8] = []
-        file.reserveCapacity(data.count + 32)
-        SnapshotEnvelope(crc: CRC32C.checksum(content), data: content).encode(into: &file)
-        return file
+    package func save(_ file: EncodedSnapshot) throws(WALError) {
+        try Self.write(file, to: directory, in: fileSystem, writer: "owner")
+        try noteSaved(file.metadata)
     }
 
-    /// Writes a snapshot file whose content `encode` has already produced.
-    package func save(_ file: [UInt8], of metadata: SnapshotMetadata) throws(WALError) {
-        try Snapshotter.write(metadata, to: directory, in: fileSystem, temporary: "") {
-            output throws(FileError) in try output.write(file, at: 0)
-        }
-        try noteSaved(metadata)
-    }
-
-    /// Writes the same file as `save`, from data in parts, of which it holds one at a time. Any
-    /// thread may call it. The owner of the directory must then call `noteSaved`.
-    ///
-    /// - Parameter data: read three times, because the file begins with its length and checksum.
+    /// Writes the same file as `save`, on one other thread at a time. The owner of the directory
+    /// may write that file meanwhile, too, and must call `noteSaved` afterwards.
     package static func save(
-        _ data: some Sequence<[UInt8]>, of metadata: SnapshotMetadata, to directory: String,
-        in fileSystem: any FileSystem
+        _ file: EncodedSnapshot, to directory: String, in fileSystem: any FileSystem
     ) throws(WALError) {
-        let count = data.reduce(0) { $0 + $1.count }
-        var (head, tail): ([UInt8], [UInt8]) = ([], [])
-        head.appendHeader(1, count: count)
-        Snapshot(metadata: metadata, data: .empty).encode(into: &tail)
-        let crc = data.reduce(CRC32C.checksum(Bytes(head))) { CRC32C.extend($0, with: Bytes($1)) }
-        var envelope: [UInt8] = []
-        envelope.appendField(1, UInt64(CRC32C.extend(crc, with: Bytes(tail))))
-        envelope.appendHeader(2, count: head.count + count + tail.count)
-        try write(metadata, to: directory, in: fileSystem, temporary: "-parts") {
-            file throws(FileError) in
-            try file.write(envelope + head, at: 0)
-            var offset = envelope.count + head.count
-            for part in data {
-                try file.write(part, at: offset)
-                // One fsync of the whole file would delay those of the WAL.
-                if offset % syncBytes + part.count >= syncBytes { try file.sync() }
-                offset += part.count
-            }
-            try file.write(tail, at: offset)
-        }
+        try write(file, to: directory, in: fileSystem, writer: "other")
     }
 
     /// Takes over a file that has been written. The caller must record the snapshot in the WAL
@@ -110,16 +62,17 @@ package final class Snapshotter {
             metadata.term.rawValue, metadata.index.rawValue, suffix: Snapshotter.suffix)
     }
 
-    /// - Parameter ending: ends the name of the temporary file.
+    /// - Parameter writer: ends the name of the temporary file.
     private static func write(
-        _ metadata: SnapshotMetadata, to directory: String, in fileSystem: any FileSystem,
-        temporary ending: String, content: (any File) throws(FileError) -> Void
+        _ file: EncodedSnapshot, to directory: String, in fileSystem: any FileSystem, writer: String
     ) throws(WALError) {
+        let metadata = file.metadata
         let name = HexPair.text(metadata.term.rawValue, metadata.index.rawValue, suffix: "")
-        let temporary = "\(directory)/\(temporaryPrefix)-\(name)\(ending)"
+        let temporary = "\(directory)/\(temporaryPrefix)-\(name)-\(writer)"
         do throws(FileError) {
             try fileSystem.replaceAtomically(
-                "\(directory)/\(name)\(suffix)", temporary: temporary, permissions: 0o600, content)
+                "\(directory)/\(name)\(suffix)", temporary: temporary, permissions: 0o600,
+                file.write)
         } catch {
             _ = try? fileSystem.remove(temporary)
             throw WALError(error)
@@ -192,9 +145,7 @@ package final class Snapshotter {
                 {
                     continue
                 }
-                let path = "\(directory)/\(name)"
-                let content = Bytes(try fileSystem.contents(of: path))
-                guard let snapshot = Snapshotter.decode(content) else {
+                guard case .success(let snapshot) = try read(name) else {
                     corrupted.insert(name)
                     continue
                 }
@@ -227,35 +178,20 @@ package final class Snapshotter {
                 .filter { $0.hasSuffix(Snapshotter.suffix) }.sorted(by: >)
             var files: [(path: String, content: Result<Snapshot, Corruption>)] = []
             for name in names {
-                let path = "\(directory)/\(name)"
-                let content = Bytes(try fileSystem.contents(of: path))
-                files.append((path, Snapshotter.examine(content, named: name)))
+                let content = try read(name).flatMap { Snapshotter.check($0, named: name) }
+                files.append(("\(directory)/\(name)", content))
             }
             return files
         }
     }
 
-    /// Why a snapshot file cannot be used.
-    package struct Corruption: Error, Sendable, CustomStringConvertible {
-        package let description: String
+    private func read(_ name: String) throws(FileError) -> Result<Snapshot, Corruption> {
+        try EncodedSnapshot.decode(LongBytes(contentsOf: "\(directory)/\(name)", in: fileSystem))
     }
 
-    private static func examine(_ content: Bytes, named name: String) -> Result<
+    private static func check(_ snapshot: Snapshot, named name: String) -> Result<
         Snapshot, Corruption
     > {
-        if content.isEmpty { return .failure(Corruption(description: "the file is empty")) }
-        guard let envelope = try? SnapshotEnvelope(decoding: content), !envelope.data.isEmpty else {
-            return .failure(
-                Corruption(description: "the file is truncated, or is not a snapshot file"))
-        }
-        let crc = CRC32C.checksum(envelope.data)
-        guard envelope.crc == crc else {
-            return .failure(
-                Corruption(description: "checksum \(envelope.crc), but the content has \(crc)"))
-        }
-        guard let snapshot = decode(content) else {
-            return .failure(Corruption(description: "the content is not a snapshot"))
-        }
         let metadata = snapshot.metadata
         let wanted = HexPair.text(metadata.term.rawValue, metadata.index.rawValue, suffix: suffix)
         guard name == wanted else {
@@ -263,14 +199,6 @@ package final class Snapshotter {
                 Corruption(description: "the name does not match the content, which is \(wanted)"))
         }
         return .success(snapshot)
-    }
-
-    /// Decodes the content of a snapshot file. Returns `nil` if it is corrupted.
-    static func decode(_ content: Bytes) -> Snapshot? {
-        guard let envelope = try? SnapshotEnvelope(decoding: content), envelope.crc != 0,
-            !envelope.data.isEmpty, CRC32C.checksum(envelope.data) == envelope.crc
-        else { return nil }
-        return try? Snapshot(decoding: envelope.data)
     }
 
     /// Deletes all but the latest `number` snapshot files, and the received databases that are

@@ -49,7 +49,7 @@ package struct WALError: AdvisableError, Sendable, Equatable, CustomStringConver
     ///
     /// - Parameter path: the current path of the file. The path in `error` is outdated if the file
     ///   has been renamed since it was opened.
-    init(_ error: FileError, path: String? = nil) {
+    package init(_ error: FileError, path: String? = nil) {
         isUnreadable = error.isUnreadable
         adviceTopic = error.adviceTopic
         switch error.kind {

@@ -94,9 +94,10 @@ package struct WALScrub: Sendable {
         let path = "\(log.snapshotDirectory)/\(name)"
         guard let file = try open(path, in: fileSystem) else { return "\(path) is missing" }
         defer { file.close() }
-        let content = Bytes(try file.readFromDevice(at: 0, count: try file.size()))
+        let content = try LongBytes(file, fromDevice: true)
         bytes += content.count
-        return Snapshotter.decode(content) == nil ? "\(path) does not match its checksum" : nil
+        if case .success = try EncodedSnapshot.decode(content) { return nil }
+        return "\(path) does not match its checksum"
     }
 
     /// Verifies about `count` bytes of a segment. Returns a description of the problem, or `nil` if

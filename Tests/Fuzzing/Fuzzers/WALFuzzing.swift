@@ -62,7 +62,7 @@ enum WALFuzzing {
     /// Reads the input as a snapshot file, and then starts a member from a file with the input as
     /// its content.
     static func snapshotFile(_ input: [UInt8]) -> Bool {
-        _ = Snapshotter.decode(Bytes(input))
+        _ = try? EncodedSnapshot.decode(LongBytes(Bytes(input)))
         guard let snapshot = try? Snapshot(decoding: Bytes(input)) else { return false }
         let disk = ExactDisk()
         let metadata = snapshot.metadata

@@ -134,6 +134,25 @@ struct LoopbackTests {
         }
     }
 
+    @Test("the v2 keys arrive without a database, and Raft is not told", arguments: [9, 3_000_000])
+    func v2Keys(bytes: Int) async throws {
+        try await withLoops { loops in
+            let first = try await LoopbackMember(1, loops: loops)
+            let second = try await LoopbackMember(2, loops: loops)
+            first.transport.add(second.member)
+            let data = Bytes((0..<bytes).map { UInt8(truncatingIfNeeded: $0 >> 10) })
+            let message = Message(
+                .snapshot, to: 2, from: 1, term: 2,
+                snapshot: Snapshot(metadata: SnapshotMetadata(index: 9, term: 2), data: data),
+                context: [1])
+            first.transport.send([message])
+            #expect(try await second.delegate.wait { !$0.messages.isEmpty }.messages == [message])
+            await first.stop()
+            await second.stop()
+            #expect(first.delegate.record.snapshots.isEmpty)
+        }
+    }
+
     @Test("a removed member is notified")
     func removed() async throws {
         try await withLoops { loops in

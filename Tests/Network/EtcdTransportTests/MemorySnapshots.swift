@@ -60,6 +60,11 @@ final class MemorySnapshots: SnapshotFiles {
             }
         }
 
+        func take() -> LongBytes {
+            owner.content.withLock { $0.openFiles -= 1 }
+            return LongBytes(Bytes(bytes.withLock { $0 }))
+        }
+
         func discard() {
             owner.content.withLock {
                 $0.openFiles -= 1

@@ -205,6 +205,9 @@ struct PayloadTests {
         let request = V2Request(id: 9, method: .put, path: Bytes("/1/a"), value: Bytes("v"))
         let entries: [V2KeysEntry] = [
             .suspend(reason: "r"), .request(request), .content(store: Bytes("store"), term: 3),
+            .suspend(reason: "r", chosen: V2KeysEntry.Digest(storeIndex: 0, checksum: 0)),
+            .content(
+                store: .empty, term: 3, digest: V2KeysEntry.Digest(storeIndex: 5, checksum: 6)),
         ]
         for entry in entries {
             let whole = InternalRaftRequest(header: RequestHeader(id: 9), kind: .v2Keys(entry))

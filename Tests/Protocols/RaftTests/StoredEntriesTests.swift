@@ -44,47 +44,6 @@ struct StoredEntriesTests {
         #expect(bench.member.entriesWanted.isEmpty && bench.member.snapshotsWanted.isEmpty)
     }
 
-    /// A leader whose two followers have all entries, and which has begun to replace the state of
-    /// member 3.
-    private func replacingLeader() -> Bench {
-        let bench = leader(log: [2])
-        let begins = { bench.member.node.replaceState(of: $0) }
-        #expect(!begins(2), "member 2 is needed for the quorum")
-        _ = bench.acknowledge(from: 3, index: 2)
-        #expect(begins(3) && !begins(2) && !begins(3))
-        #expect(bench.collect().map(\.to) == [2])
-        return bench
-    }
-
-    @Test("a follower that lacks nothing gets a snapshot of a later entry if its state is replaced")
-    func replacesState() {
-        let bench = replacingLeader()
-        #expect(bench.step(Message(.heartbeatResponse, from: 3, term: 6)).isEmpty)
-        bench.member.node.tick()
-        _ = bench.collect()
-        #expect(bench.member.snapshotsWanted.isEmpty, "it would ignore a snapshot of entry 2")
-        #expect(bench.acknowledge(from: 2, index: 3).allSatisfy { $0.to == 2 })
-        bench.member.node.tick()
-        _ = bench.collect()
-        #expect(bench.member.snapshotsWanted == [3])
-    }
-
-    @Test(
-        "that follower gets entries again if the others commit nothing, or no snapshot is made",
-        arguments: [false, true])
-    func abandonsReplacement(commits: Bool) {
-        let bench = replacingLeader()
-        if commits { _ = bench.acknowledge(from: 2, index: 3) }
-        for _ in 0..<10 {
-            bench.step(Message(.heartbeatResponse, from: 2, term: 6))
-            bench.member.node.tick()
-            _ = bench.collect()
-        }
-        if commits { bench.member.node.reportSnapshot(3, succeeded: false) }
-        let appends = bench.step(Message(.heartbeatResponse, from: 3, term: 6))
-        #expect(appends.map { $0.entries.map(\.index) } == [[3]])
-    }
-
     @Test("a lost probe is repeated without another read")
     func repeatsProbe() {
         let bench = leader(log: [2, 3, 4, 4])

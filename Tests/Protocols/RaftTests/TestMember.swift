@@ -113,7 +113,7 @@ final class TestMember {
 
     private static func hash(in snapshot: Snapshot) -> UInt64 {
         var value: UInt64 = 0
-        for byte in snapshot.data.array { value = value << 8 | UInt64(byte) }
+        for byte in (try? snapshot.data.read())?.array ?? [] { value = value << 8 | UInt64(byte) }
         return value
     }
 

@@ -127,7 +127,7 @@ struct FullDatabaseTests {
         #expect(fixture.v3.backend.statistics.failedCommits == 1)
         disk.capacity = .max
         run(&role, at: 500, [.snapshotWanted(2)])
-        let isPinned = fixture.replica.databases.take(for: 2) != nil
+        let isPinned = fixture.database(at: fixture.replica.status.applied, for: 2) != nil
         #expect(isPinned)
         #expect(!isRejected(fixture))
     }

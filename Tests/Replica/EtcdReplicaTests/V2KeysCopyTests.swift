@@ -164,8 +164,7 @@ struct V2KeysCopyTests {
 
     private func check(
         _ peers: [MemberID: PeerV2Keys], suspended: Bool, leads: Bool = true,
-        isInUse: Bool = true, isCurrent: Bool = true, servesV2: Bool = true, voters: UInt64 = 3,
-        failedSnapshots: Int = 0
+        isInUse: Bool = true, isCurrent: Bool = true, servesV2: Bool = true, voters: UInt64 = 3
     ) throws -> [String] {
         let fixture = ReplicaFixture(
             members: (1...voters).map { Member(id: MemberID($0), peerURLs: ["http://\($0):1"]) },
@@ -180,7 +179,6 @@ struct V2KeysCopyTests {
             replica.v2State.noteKeysEntry(at: 1)
             replica.v2State.updateStatus { $0.lastChange = 1 }
         }
-        replica.status.failedV2Snapshots.withLock { $0[2] = failedSnapshots }
         if !isCurrent { replica.v2State.updateStatus { $0.outdate() } }
         if suspended { fixture.replica.v2State.updateStatus { $0.suspension = "test" } }
         if leads {
@@ -194,10 +192,11 @@ struct V2KeysCopyTests {
         return try fixture.consensus.proposals.compactMap { proposal in
             if case .normal(let data) = proposal.payload { try payload(data) } else { nil }
         }
-            + fixture.apply.messages.map { _ in "copy" }
+            + fixture.apply.messages.map { message in
+                if case .shareV2Keys(let task) = message { "\(task)" } else { "\(message)" }
+            }
             + fixture.consensus.messages.compactMap { message in
                 switch message {
-                case .replaceV2Keys(let follower): "snapshot for \(follower)"
                 case .transferLeadership(let successor): "transfer to \(successor)"
                 default: nil
                 }
@@ -242,14 +241,11 @@ struct V2KeysCopyTests {
         #expect(try steps([:], leads: false).isEmpty, "no member has reported yet")
         #expect(try steps([2: lost], leads: true).isEmpty, "member 3 would delay the copy")
         #expect(try steps([3: current], leads: true) == ["transfer to 3"])
-        #expect(try check([2: lost, 3: current], suspended: false) == ["snapshot for 2"])
-        #expect(try check([2: lost], suspended: false, failedSnapshots: 2) == ["snapshot for 2"])
-        #expect(
-            try check([2: lost, 3: current], suspended: false, failedSnapshots: 2)
-                == ["suspend: 2 has no current copy of them"])
-        let suspension = ["suspend: 1 has no current copy of them"]
-        #expect(try steps([2: lost, 3: lost], leads: true) == suspension)
-        #expect(try steps([2: current], leads: false, voters: 2) == suspension)
+        #expect(try check([2: lost, 3: current], suspended: false) == ["send([2])"])
+        #expect(try check([2: lost], suspended: false) == ["send([2])"])
+        #expect(try check([2: lost], suspended: false, voters: 2) == ["send([2])"])
+        #expect(try steps([2: current], leads: false, voters: 2).isEmpty)
+        #expect(try steps([2: lost, 3: lost], leads: true) == ["choose"])
     }
 
     @Test("every member suspends the keys when it knows a member without them")
@@ -261,16 +257,21 @@ struct V2KeysCopyTests {
         #expect(try check(mixed, suspended: true).isEmpty)
         #expect(try check([2: stored], suspended: false).isEmpty)
         #expect(try check([2: stored], suspended: true).isEmpty, "member 3 has not reported")
-        #expect(try check([2: stored, 3: stored], suspended: true) == ["copy"])
+        #expect(try check([2: stored, 3: stored], suspended: true) == ["resume"])
+        let lost = PeerV2Keys.stored(lastChange: 0, isCurrent: false)
+        #expect(try check([2: stored, 3: lost], suspended: true) == ["send([3])", "resume"])
+        #expect(try check([2: lost, 3: lost], suspended: true) == ["send([2, 3])"], "no quorum")
+        #expect(try check([2: lost, 3: .unsupported], suspended: true) == ["send([2])"])
         #expect(try check([2: stored, 3: stored], suspended: true, leads: false).isEmpty)
     }
 
-    @Test("the Raft log gets no entry for v2 keys that are not in use")
-    func unused() throws {
+    @Test("the Raft log gets no entry for v2 keys that are not in use", arguments: [true, false])
+    func unused(leads: Bool) throws {
         func entries(_ peers: [MemberID: PeerV2Keys], isCurrent: Bool, servesV2: Bool) throws -> Int
         {
             try check(
-                peers, suspended: false, isInUse: false, isCurrent: isCurrent, servesV2: servesV2
+                peers, suspended: false, leads: leads, isInUse: false, isCurrent: isCurrent,
+                servesV2: servesV2
             ).count
         }
         let empty = PeerV2Keys.stored(lastChange: 0, isCurrent: true)
@@ -281,7 +282,8 @@ struct V2KeysCopyTests {
         #expect(try entries([2: empty, 3: empty], isCurrent: false, servesV2: false) == 0)
         // A copy is needed for clients of this member, or for the keys of the others.
         #expect(try entries([2: empty, 3: empty], isCurrent: false, servesV2: true) == 1)
-        #expect(try entries([2: empty, 3: used], isCurrent: false, servesV2: false) == 1)
+        #expect(
+            try entries([2: empty, 3: used], isCurrent: false, servesV2: false) == (leads ? 1 : 0))
     }
 
     @Test("the member with the best copy becomes the leader before its copy is sent to all")
@@ -334,8 +336,10 @@ struct V2KeysCopyTests {
     func closedLogBeforeSnapshot() {
         var member = V2Member()
         member.apply(.version37, .put("a", "1"))
-        member.role.snapshots.force()
-        #expect(closedLogs(member.apply(.version37)).isEmpty && member.role.snapshots.last == 3)
+        member.role.snapshots.schedule.force()
+        #expect(
+            closedLogs(member.apply(.version37)).isEmpty && member.role.snapshots.schedule.last == 3
+        )
         #expect(closedLogs(member.apply(.clusterVersionSet("3.5.0"))).contains(2))
     }
 

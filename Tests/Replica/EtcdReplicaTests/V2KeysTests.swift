@@ -229,18 +229,16 @@ struct V2KeysTests {
 
     // MARK: equal copies
 
-    @Test("the leader's keys replace those of all members")
+    @Test("the keys in an entry of an older WAL replace those of all members")
     func content() throws {
         var leader = V2Member()
         leader.apply(.version37, .put("a", "1"), .suspend)
         var other = V2Member()
         other.apply(.version37, .put("b", "2"), .suspend)
-        leader.lead(in: 2)
-        #expect(leader.send(.proposeV2KeysContent).isEmpty)
-        leader.apply(.range(RangeRequest()), term: 2)
-        other.apply([leader.log[3]])
-        let content = try #require(contentProposal(of: &leader))
-        #expect(leader.send(.proposeV2KeysContent).isEmpty, "only one attempt at a time")
+        let parts = leader.state.image.parts(bytes: 100, isExact: true)
+        let store = Bytes(parts.flatMap { Gzip.compressed(Bytes($0)) })
+        let change = V2KeysEntry.content(store: store, term: 2, digest: leader.state.digest)
+        let content = Entry.v3(.v2Keys(change), at: 1).data
         for term: Term in [3, 2] {
             // In another term, clients may have written in the meantime.
             let entry = Entry(
@@ -265,20 +263,6 @@ struct V2KeysTests {
         if !isCurrent { member.state.updateStatus { $0.outdate() } }
         member.apply(.v2Keys(.content(store: Bytes("unreadable"), term: 1, digest: digest)))
         #expect(member.state.isWritable == isCurrent)
-    }
-
-    /// Runs the leader's attempt up to the entry.
-    private func contentProposal(of leader: inout V2Member) -> Bytes? {
-        let work = leader.send(.proposeV2KeysContent).compactMap { output in
-            if case .encodeSnapshot(let work) = output { work } else { nil }
-        }
-        guard work.count == 1 else { return nil }
-        return leader.send(work[0]()).compactMap { output -> Bytes? in
-            guard case .consensus(.propose(let proposal)) = output,
-                case .normal(let data) = proposal.payload, proposal.forwarding != .allowed
-            else { return nil }
-            return data
-        }.first
     }
 
     @Test("a snapshot of etcd 3.7 leaves a member without a current copy, until it receives one")

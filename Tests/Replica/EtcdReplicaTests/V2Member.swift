@@ -118,7 +118,7 @@ func payload(_ data: Bytes) throws -> String {
     case .internalRequest(let request):
         switch request.kind {
         case .v2Keys(.request): "entry"
-        case .v2Keys(.suspend(let reason)): "suspend: \(reason)"
+        case .v2Keys(.suspend(let reason, _)): "suspend: \(reason)"
         case .v2Keys(.content): "content"
         // The first byte is the tag of the first request.
         case .clusterMemberAttributesSet: data[0] == 0x12 ? "v2 and attributes" : "attributes"

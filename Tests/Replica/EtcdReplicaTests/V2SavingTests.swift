@@ -109,7 +109,7 @@ struct V2SavingTests {
             }
         }
         #expect(steps > 20 && !member.role.isSavingV2Keys)
-        #expect(member.role.v2Records.bytes < member.state.savedBytes * 5 / 4)
+        #expect(member.role.v2.records.bytes < member.state.savedBytes * 5 / 4)
     }
 
     @Test("deleted keys stop counting towards the quota at once")
@@ -130,7 +130,7 @@ struct V2SavingTests {
         settle(member.send(.openDatabase(member.fixture.address())), &member)
         let delete = V2Request(method: .delete, path: Bytes("/1/d"), recursive: true)
         settle(member.apply(.v2Keys(.request(delete))), &member)
-        #expect(member.role.v2Records.bytes < 500_000)
+        #expect(member.role.v2.records.bytes < 500_000)
     }
 
     @Test("a backup fails if the disk has no room for the image that it waits for")
@@ -203,7 +203,7 @@ struct V2SavingTests {
 
     /// Forces a snapshot, and returns the work that writes its file.
     private func beginSnapshot(_ member: inout V2Member) throws -> @Sendable () -> ApplyInput {
-        member.role.snapshots.force()
+        member.role.snapshots.schedule.force()
         let outputs = settle(put("last", "1", on: &member), &member)
         #expect(snapshots(in: outputs).isEmpty)
         return try #require(work(in: outputs).first)
@@ -217,8 +217,8 @@ struct V2SavingTests {
         put("late", "1", on: &member)
         let metadata = try #require(snapshots(in: member.send(write())).first).metadata
         let path = "/0000000000000001-0000000000000066.snap"
-        let expected = Snapshotter.encode(Snapshot(metadata: metadata, data: data))
-        #expect(try member.fixture.disk.contents(of: path) == expected)
+        let file = try EncodedSnapshot.decode(LongBytes(contentsOf: path, in: member.fixture.disk))
+        #expect(try file.get() == Snapshot(metadata: metadata, data: data))
     }
 
     @Test("a snapshot whose file does not fit is not recorded, and is tried again later")
@@ -228,11 +228,11 @@ struct V2SavingTests {
         member.fixture.disk.capacity = 0
         let outputs = member.send(write())
         member.fixture.disk.capacity = .max
-        #expect(
-            snapshots(in: outputs).isEmpty && work(in: outputs).isEmpty && !member.role.hasFailed)
+        #expect(snapshots(in: outputs).isEmpty && work(in: outputs).isEmpty)
+        #expect(member.role.wakeAt != nil, "the member has not failed")
         let entry = Entry.v3(.range(RangeRequest()), at: 103)
         #expect(work(in: run(&member.role, at: 60_000, [.entries([entry])])).count >= 1)
-        #expect(member.role.snapshots.last == 103)
+        #expect(member.role.snapshots.schedule.last == 103)
     }
 
     @Test("a stop does not leave a forced snapshot unsaved")
@@ -240,7 +240,7 @@ struct V2SavingTests {
         var member = member(version: "3.5.0")
         _ = try beginSnapshot(&member)
         let data = Bytes(member.state.image.save())
-        #expect(snapshots(in: member.send(.stopping)).map(\.data) == [data])
+        #expect(snapshots(in: member.send(.stopping)).map(\.data) == [LongBytes(data)])
     }
 
     @Test("a follower's snapshot is encoded by another thread, at the index of its database")
@@ -251,7 +251,25 @@ struct V2SavingTests {
         let data = Bytes(member.state.image.save())
         put("late", "1", on: &member)
         let snapshot = try #require(snapshots(in: member.send(encode())).first)
-        #expect(snapshot.metadata.index == 101 && snapshot.data == data)
-        #expect(member.fixture.replica.databases.take(for: 2) != nil)
+        #expect(snapshot.metadata.index == 101 && snapshot.data == LongBytes(data))
+        #expect(member.fixture.database(at: 101, for: 2) != nil)
+    }
+
+    @Test("one snapshot is encoded at a time, and each keeps its own database")
+    func oneJob() throws {
+        var member = member(version: "3.5.0")
+        _ = settle(member.send(.snapshotWanted(2)), &member)
+        let first = try #require(work(in: member.send(.snapshotWanted(2))).first)
+        put("late", "1", on: &member)
+        for peer: MemberID in [2, 3] {
+            #expect(work(in: member.send(.snapshotWanted(peer))).isEmpty)
+        }
+        let next = work(in: member.send(first()))
+        try #require(next.count == 1)
+        #expect(snapshots(in: member.send(next[0]())).map(\.metadata.index) == [102, 102])
+        let fixture = member.fixture
+        #expect(fixture.database(at: 101, for: 3) == nil)
+        #expect(
+            fixture.database(at: 101, for: 2) != nil && fixture.database(at: 102, for: 2) != nil)
     }
 }

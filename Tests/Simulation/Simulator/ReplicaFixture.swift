@@ -1,5 +1,6 @@
 //  The parts of a replica, for tests that need only some of them.
 
+package import EtcdBackend
 package import EtcdBackupPolicy
 import EtcdDataDirectory
 package import EtcdMembership
@@ -7,7 +8,7 @@ package import EtcdReplica
 package import EtcdRequests
 package import EtcdStateMachine
 import Logging
-import Raft
+package import Raft
 package import RuntimeCore
 package import TestSupport
 
@@ -69,6 +70,12 @@ package struct ReplicaFixture {
         handler = RequestHandler(
             replica, consensus: consensus, apply: apply, pools: BlockingWorkPools(ImmediatePool()),
             connectivity: connectivity)
+    }
+
+    /// Takes the database of the snapshot at `index`, as the transport does.
+    package func database(at index: LogIndex, for peer: MemberID) -> BackendSnapshot? {
+        let snapshot = Snapshot(metadata: SnapshotMetadata(index: index, term: 1))
+        return replica.databases.take(for: Message(.snapshot, to: peer, snapshot: snapshot))
     }
 
     package func address(_ token: UInt64 = 1) -> ReplyAddress {

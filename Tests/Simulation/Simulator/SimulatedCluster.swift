@@ -409,7 +409,7 @@ final class SimulatedCluster {
         process.received[from] = ((process.received[from]?.bytes ?? 0) + bytes.count, time.now)
         process.connectivity.set(from, Instant(nanoseconds: 0))
         if sender.id == from { process.connectivity.note(sender) }
-        if !process.mailboxes.consensus.post(.messages([message])) {
+        if !process.mailboxes.deliver([message]) {
             occurrences[.droppedMessage] += 1
         }
     }

@@ -46,6 +46,18 @@ struct SavedStoreTests {
         #expect(throws: V2Error.self) { try store.read("/ttl/dir/inner") }
     }
 
+    @Test("a saved history is cut to its share while it is read", arguments: [20, 1_000, 1_234])
+    func longHistory(changes: Int) throws {
+        let store = V2Store()
+        _ = try store.put("/large", String(repeating: "v", count: 4 << 20))
+        for change in 0..<changes {
+            _ = try store.put("/a", "\(change)" + String(repeating: "v", count: 200))
+        }
+        let (saved, memory) = (LongBytes(Bytes(store.save())), MemoryShares(memoryBytes: 500_000))
+        let expected = V2Store(try V2Image(saved: saved), memory: memory)
+        #expect(try V2Image(saved: saved, memory: memory).save() == expected.save())
+    }
+
     @Test("history is saved, and refreshes stay invisible in it")
     func history() throws {
         let store = V2Store()

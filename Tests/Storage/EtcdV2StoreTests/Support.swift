@@ -20,7 +20,9 @@ extension V2Event {
 extension V2Store {
     func save() -> [UInt8] { image.save() }
 
-    func recover(_ saved: Bytes) throws(V2FormatError) { replace(by: try V2Image(saved: saved)) }
+    func recover(_ saved: Bytes) throws(V2FormatError) {
+        replace(by: try V2Image(saved: LongBytes(saved)))
+    }
 
     @discardableResult
     func put(

@@ -29,7 +29,7 @@ struct TreeTests {
             #expect(listed == deadlines.keys.sorted())
             #expect(store.nextExpiration == deadlines.values.min().map { time($0) })
             guard step % 3_000 == 2_999 else { continue }
-            let copy = V2Store(try V2Image(saved: Bytes(store.save())))
+            let copy = V2Store(try V2Image(saved: LongBytes(Bytes(store.save()))))
             #expect(copy.checksum == store.checksum && copy.savedBytes == store.savedBytes)
         }
         store.deleteExpired(upTo: time(100_000))
@@ -80,12 +80,12 @@ struct TreeTests {
         let whole = Bytes(text(store.image))
         for size in [1, 7, 1_000] {
             var rest = whole
-            let image = try V2Image(saved: .empty) {
+            let image = try V2Image {
                 defer { rest = rest.dropFirst(size) }
                 return rest.isEmpty ? nil : rest.prefix(size)
             }
             #expect(V2Store(image).peek(path)?.value == [0x80, 0x22])
-            #expect(try image.save() == V2Image(saved: whole).save())
+            #expect(try image.save() == V2Image(saved: LongBytes(whole)).save())
         }
     }
 

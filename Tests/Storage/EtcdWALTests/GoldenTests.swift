@@ -63,7 +63,7 @@ import Testing
 
     @Test(arguments: snapshots) func snapshotFilesAreWrittenAgain(_ name: String) throws {
         let content = try GoldenTests.content(name)
-        let snapshot = try #require(Snapshotter.decode(Bytes(content)))
+        let snapshot = try EncodedSnapshot.decode(LongBytes(Bytes(content))).get()
         #expect(snapshot.metadata.confState.voters.count == 1)
         let disk = SimulatedDisk()
         try disk.createDirectory("/snap", permissions: 0o700)

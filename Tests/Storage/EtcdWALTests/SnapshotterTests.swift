@@ -122,6 +122,32 @@ import Testing
         #expect(try snapshotter.loadNewest(matching: records(10, 20)) == snapshot(20))
     }
 
+    @Test func aLargeFileIsWrittenAndReadInParts() throws {
+        let data = Bytes((0..<900_000).map { UInt8(truncatingIfNeeded: $0 >> 10) })
+        let large = Snapshot(metadata: snapshot(10).metadata, data: data)
+        try snapshotter.save(large)
+        let path = "/snap/\(name(10))"
+        let envelope = try SnapshotEnvelope(decoding: Bytes(disk[path]!))
+        #expect(envelope.crc == CRC32C.checksum(envelope.data))
+        #expect(try Snapshot(decoding: envelope.data) == large)
+        #expect(try snapshotter.loadNewest(matching: records(10)) == large)
+        disk[path]![700_000] ^= 1
+        #expect(try snapshotter.loadNewest(matching: records(10)) == nil)
+    }
+
+    @Test func twoThreadsWriteOneSnapshotThroughDifferentFiles() throws {
+        let data = Bytes([UInt8](repeating: 1, count: 2 << 20))
+        let large = Snapshot(metadata: snapshot(10).metadata, data: data)
+        let written = Locked<Set<String>>([])
+        disk.intercept = { operation in
+            if operation.kind == .write { written.withLock { _ = $0.insert(operation.path) } }
+            return nil
+        }
+        try Snapshotter.save(EncodedSnapshot(large), to: "/snap", in: disk)
+        try snapshotter.save(large)
+        #expect(written.withLock { $0.count } == 2)
+    }
+
     @Test func oldFilesArePurged() throws {
         for index in 1...8 as ClosedRange<UInt64> { try snapshotter.save(snapshot(index)) }
         for index in [7, 8] {

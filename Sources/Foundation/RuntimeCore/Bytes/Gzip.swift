@@ -57,50 +57,62 @@ package enum Gzip {
     /// Decompresses all gzip members of `input`. Throws if the result has more than `bytesMax`
     /// bytes.
     package static func decompressed(_ input: Bytes, bytesMax: Int) throws(GzipError) -> [UInt8] {
-        // On the heap, because zlib keeps its address.
-        let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
-        defer { stream.deallocate() }
-        stream.initialize(to: z_stream())
-        let size = Int32(MemoryLayout<z_stream>.size)
-        precondition(inflateInit2_(stream, format, ZLIB_VERSION, size) == Z_OK, "out of memory")
-        defer { inflateEnd(stream) }
-        return try input.withUnsafeBytes { input throws(GzipError) in
-            let start = input.bindMemory(to: UInt8.self).baseAddress
-            stream.pointee.next_in = UnsafeMutablePointer(mutating: start)
-            stream.pointee.avail_in = UInt32(input.count)
-            return try inflate(stream, bytesMax: bytesMax)
+        let reader = Reader(input)
+        var output: [UInt8] = []
+        while let part = try reader.next(min(max(output.count, 4_096), 64 << 10)) {
+            if output.count + part.count > bytesMax { throw .tooLarge }
+            output += part
         }
+        return output
     }
 
-    private static func inflate(
-        _ stream: UnsafeMutablePointer<z_stream>, bytesMax: Int
-    ) throws(GzipError) -> [UInt8] {
-        var output: [UInt8] = []
-        var count = 0
-        while true {
-            if count == output.count {
-                // The buffer at most doubles, so that its size depends on the content and not on
-                // the bound. One byte beyond the bound shows that the content is too large.
-                let more = min(max(count, 4_096), bytesMax - count) + 1
-                output.append(contentsOf: repeatElement(0, count: more))
+    /// Decompresses all gzip members of its input in parts.
+    package final class Reader {
+        /// On the heap, because zlib keeps its address.
+        private let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
+        /// What has not been read yet; `nil` after the last member.
+        private var input: Bytes?
+
+        package init(_ input: Bytes) {
+            self.input = input
+            stream.initialize(to: z_stream())
+            let size = Int32(MemoryLayout<z_stream>.size)
+            let opened = inflateInit2_(stream, Gzip.format, ZLIB_VERSION, size)
+            precondition(opened == Z_OK, "out of memory")
+        }
+
+        deinit {
+            inflateEnd(stream)
+            stream.deallocate()
+        }
+
+        /// Returns at most `limit` further bytes; `nil` at the end.
+        package func next(_ limit: Int) throws(GzipError) -> [UInt8]? {
+            guard let rest = input else { return nil }
+            var result = Z_OK
+            let part = [UInt8](unsafeUninitializedCapacity: limit) { output, count in
+                rest.withUnsafeBytes { bytes in
+                    let start = bytes.bindMemory(to: UInt8.self).baseAddress
+                    stream.pointee.next_in = UnsafeMutablePointer(mutating: start)
+                    stream.pointee.avail_in = UInt32(bytes.count)
+                    stream.pointee.next_out = output.baseAddress
+                    stream.pointee.avail_out = UInt32(limit)
+                    result = inflate(stream, Z_NO_FLUSH)
+                }
+                count = limit - Int(stream.pointee.avail_out)
             }
-            let result = output.withUnsafeMutableBufferPointer { output in
-                stream.pointee.next_out = output.baseAddress! + count
-                stream.pointee.avail_out = UInt32(output.count - count)
-                let result = CZlib.inflate(stream, Z_NO_FLUSH)
-                count = output.count - Int(stream.pointee.avail_out)
-                return result
-            }
-            if count > bytesMax { throw .tooLarge }
+            input = rest.dropFirst(rest.count - Int(stream.pointee.avail_in))
             switch result {
-            case Z_OK: continue
-            case Z_STREAM_END where stream.pointee.avail_in == 0:
-                output.removeLast(output.count - count)
-                return output
+            case Z_OK: break
+            case Z_STREAM_END where stream.pointee.avail_in == 0: input = nil
             case Z_STREAM_END: inflateReset(stream)
             case Z_BUF_ERROR: throw .truncated
             default: throw GzipError(zlib: stream.pointee.msg.map { String(cString: $0) } ?? "")
             }
+            return part
         }
     }
 }
+
+@available(*, unavailable)
+extension Gzip.Reader: Sendable {}

@@ -29,17 +29,19 @@ package struct MemberStorage: Sendable {
         directory = DataDirectory(config)
     }
 
-    /// Opens or creates the WAL, restores the v2 store from the newest snapshot, and returns the
-    /// WAL with the membership in that snapshot.
+    /// Opens or creates the WAL, and returns it with the membership in its newest snapshot.
+    ///
+    /// It restores the v2 store from that snapshot, unless a received database waits. Installing
+    /// that loads the former v2 keys, so the caller must restore the store afterwards.
     func open(_ mode: BootstrapMode, v2State: V2State) throws(BootstrapError) -> (
-        OpenedWAL, Cluster
+        OpenedWAL, Cluster, isRestored: Bool
     ) {
         let opened = try progress.during("reading the WAL", of: 0) { () throws(BootstrapError) in
             try Bootstrap.open(
                 directory, in: fileSystem, mode: mode, release: config.serverVersion,
                 memory: AvailableMemory.shares())
         }
-        guard case .restart = mode else { return (opened, Cluster()) }
+        guard case .restart = mode else { return (opened, Cluster(), true) }
         if let tear = opened.tear {
             let hasCopy = (try? fileSystem.info("\(tear.path).broken")) != nil
             logger.warning(
@@ -54,7 +56,13 @@ package struct MemberStorage: Sendable {
                 "ignoring a file that fails its checksum; check the disk",
                 metadata: ["path": "\(path)", "copy": "\(path).broken"])
         }
-        let cluster = try Bootstrap.restoreState(of: opened, into: v2State)
+        let received = DatabaseRecords.receivedPath(
+            opened.snapshotMetadata.index, in: directory.snapshots)
+        let restores = (try? fileSystem.info(received)) == nil
+        let cluster =
+            restores
+            ? try Bootstrap.restoreState(of: opened, into: v2State)
+            : try Bootstrap.membership(of: opened)
         if cluster.isRemoved(opened.localID) { throw BootstrapError.removed }
         logger.info(
             "restarting local member",
@@ -64,7 +72,7 @@ package struct MemberStorage: Sendable {
                 "commit-index": "\(opened.hardState.commit)",
                 "snapshot-index": "\(opened.snapshotMetadata.index)",
             ])
-        return (opened, cluster)
+        return (opened, cluster, restores)
     }
 
     /// Opens or creates the database that belongs to the newest snapshot in the WAL.

@@ -37,11 +37,12 @@ extension MemberStorage {
         throws(BootstrapError) -> OpenedFiles
     {
         let v2State = V2State(memory: AvailableMemory.shares())
-        var (opened, cluster) = try open(mode, v2State: v2State)
+        var (opened, cluster, isRestored) = try open(mode, v2State: v2State)
         let release = release(joined: joined, opened, snapshot: cluster)
         let database = try openDatabase(
             snapshot: opened.snapshotMetadata, committed: opened.committed, cluster: cluster,
             tokens: tokens, release: release)
+        if !isRestored { _ = try Bootstrap.restoreState(of: opened, into: v2State) }
         let applied = DatabaseRecords.membership(in: database.backend, otherwise: cluster)
         try ReleaseCheck.run(
             database, applied, own: release, newest: config.serverVersion, logger: logger)

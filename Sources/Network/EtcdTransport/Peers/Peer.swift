@@ -2,6 +2,7 @@
 
 import EtcdHTTPServer
 import EtcdNet
+import EtcdProto
 import Logging
 import NIOCore
 import Raft
@@ -113,9 +114,10 @@ final class Peer: Sendable {
         if rejected > 0 { dropped(rejected) }
     }
 
-    /// Sends a snapshot with its database. Fails at once without a database.
+    /// Sends a snapshot with its database, or the v2 keys. A snapshot fails at once without a
+    /// database.
     func sendSnapshot(_ message: Message, database: (any DatabaseImage)?) {
-        guard let database else {
+        guard database != nil || message.carriesV2Keys else {
             context.delegate.snapshotSent(to: context.peer, succeeded: false)
             return
         }

@@ -15,35 +15,36 @@ struct DatabaseImageError: Error, CustomStringConvertible {
 }
 
 /// Supplies the body of a snapshot upload part by part. Use on the event loop of the upload only.
-/// The image is read on background threads.
+/// Its files are read on background threads.
 final class SnapshotBody: HTTPClientBodySource {
     let length: Int
-    /// What remains to be sent of the message, the next piece last. Its v2 keys are not copied.
-    private var pieces: [Bytes] = []
-    private let image: any DatabaseImage
+    /// What remains to be sent of the message, the next piece last.
+    private var pieces: [LongBytes] = []
+    private let image: (any DatabaseImage)?
     private let imageBytes: Int
     /// The offset of the next read in the image.
     private var offset = 0
     private let background: NIOThreadPool
     private let loop: any EventLoop
 
-    /// - Parameter message: the Raft message that precedes the database; `nil` to send only the
-    ///   database.
+    /// - Parameters:
+    ///   - message: the Raft message that precedes the database; `nil` to send only the database.
+    ///   - image: `nil` to send only the message.
     init(
-        _ message: Message?, image: any DatabaseImage, background: NIOThreadPool,
+        _ message: Message?, image: (any DatabaseImage)?, background: NIOThreadPool,
         loop: any EventLoop
     ) {
         if let message {
             var bytes: [UInt8] = []
             bytes.appendBigEndian(UInt64(message.encodedSize))
-            var start: [Bytes] = []
+            var start: [LongBytes] = []
             message.encode(into: &bytes) { bytes, data in
-                start = [data, Bytes(exchange(&bytes, with: []))]
+                start = [data, LongBytes(Bytes(exchange(&bytes, with: [])))]
             }
-            pieces = [Bytes(bytes)] + start
+            pieces = [LongBytes(Bytes(bytes))] + start
         }
         self.image = image
-        imageBytes = image.imageBytes
+        imageBytes = image?.imageBytes ?? 0
         length = pieces.reduce(imageBytes) { $0 + $1.count }
         self.background = background
         self.loop = loop
@@ -51,12 +52,13 @@ final class SnapshotBody: HTTPClientBodySource {
 
     func nextPart() -> EventLoopFuture<ByteBuffer?> {
         if let piece = pieces.popLast() {
-            let part = piece.prefix(SnapshotLimits.chunkBytes)
-            if part.count < piece.count { pieces.append(piece.dropFirst(part.count)) }
-            return loop.makeSucceededFuture(part.withUnsafeBytes { ByteBuffer(bytes: $0) })
+            let count = min(piece.count, SnapshotLimits.chunkBytes)
+            if count < piece.count { pieces.append(piece[count..<piece.count]) }
+            return background.runIfActive(eventLoop: loop) {
+                try piece.read(limit: count).withUnsafeBytes { ByteBuffer(bytes: $0) }
+            }
         }
-        guard offset < imageBytes else { return loop.makeSucceededFuture(nil) }
-        let image = image
+        guard let image, offset < imageBytes else { return loop.makeSucceededFuture(nil) }
         let first = offset
         let count = min(SnapshotLimits.chunkBytes, imageBytes - first)
         offset += count

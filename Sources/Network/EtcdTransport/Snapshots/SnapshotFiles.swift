@@ -10,12 +10,14 @@ package protocol SnapshotFiles: Sendable {
     func create() throws -> any SnapshotFile
 }
 
-/// A database that is being received. One call at a time, and none after `commit` or `discard`,
-/// except `discard` after a failed `commit`.
+/// A database or a long message that is being received. One call at a time, and none after
+/// `commit`, `take` or `discard`, except `discard` after a failure.
 package protocol SnapshotFile: Sendable {
     func append(_ part: ByteBuffer) throws
     /// Makes the content durable under the name for `index`.
     func commit(index: UInt64) throws
+    /// Deletes the file, and returns its content, which stays readable.
+    func take() throws -> LongBytes
     /// Deletes the file.
     func discard()
 }
@@ -105,6 +107,11 @@ private final class SnapshotTemporaryFile: SnapshotFile {
             state.path = path
             try fileSystem.syncDirectory(directory)
         }
+    }
+
+    func take() throws -> LongBytes {
+        defer { discard() }
+        return try state.withLock { try LongBytes($0.file) }
     }
 
     func discard() {

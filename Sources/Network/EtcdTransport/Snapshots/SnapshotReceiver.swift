@@ -7,11 +7,13 @@ import EtcdNet
 import EtcdProto
 import Logging
 import NIOCore
+import Protobuf
 import Raft
 import RuntimeCore
 
 /// Receives one snapshot and writes its database to a file. Use on the event loop of its request
-/// only. The file is kept only if the database is complete and the Raft message was delivered.
+/// only. The file is kept only if the database is complete and the Raft message was delivered. A
+/// long message goes to a file, too.
 final class SnapshotReceiver: HTTPBodySink {
     /// The state after the message was read.
     private struct Incoming {
@@ -23,10 +25,16 @@ final class SnapshotReceiver: HTTPBodySink {
 
     private let transport: PeerTransport
     private let reply: PeerReply
-    /// Collects the message until it is complete.
+    /// What has arrived, and is not in a file.
     private var buffer = PeerFrameBuffer()
+    /// The bytes of a long message that have yet to arrive; 0 while it is decoded.
+    private var missingBytes: Int?
+    /// Whether the body has ended while the message was decoded.
+    private var hasEnded = false
+    /// Whether this request counts among the transfers.
+    private var hasSlot = false
     private var incoming: Incoming?
-    /// Set when the first byte of the database has arrived.
+    /// Writes a long message, and then the database.
     private var writer: SnapshotWriter?
     /// The response was sent or the connection is lost: further data is ignored.
     private var isOver = false
@@ -51,11 +59,20 @@ final class SnapshotReceiver: HTTPBodySink {
         if isOver { return loop.makeSucceededVoidFuture() }
         if incoming != nil { return save(chunk) }
         buffer.append(chunk)
-        readMessage()
-        guard incoming != nil, buffer.count > 0 else { return loop.makeSucceededVoidFuture() }
-        let rest = buffer.slice(at: 0, count: buffer.count)
-        buffer = PeerFrameBuffer()
-        return save(ByteBuffer(bytes: rest.array))
+        if missingBytes == nil { readMessage() }
+        return missingBytes == nil ? beginDatabase() : continueLongMessage()
+    }
+
+    /// Saves up to `limit` bytes of the buffer.
+    private func saveBuffer(limit: Int = .max) -> EventLoopFuture<Void> {
+        let part = buffer.slice(at: 0, count: min(limit, buffer.count))
+        buffer.consume(part.count)
+        if part.isEmpty { return loop.makeSucceededVoidFuture() }
+        return save(part.withUnsafeBytes { ByteBuffer(bytes: $0) })
+    }
+
+    private func beginDatabase() -> EventLoopFuture<Void> {
+        saveBuffer(limit: incoming == nil ? 0 : .max)
     }
 
     private func save(_ part: ByteBuffer) -> EventLoopFuture<Void> {
@@ -76,16 +93,21 @@ final class SnapshotReceiver: HTTPBodySink {
         return accepted
     }
 
-    /// The buffered bytes of the Raft message. The database does not count, because it goes to
-    /// disk.
+    /// The buffered bytes of a short Raft message. All others go to disk.
     var heldBytes: Int { isOver ? 0 : buffer.count }
 
     func complete() {
         if isOver { return }
+        hasEnded = true
+        if missingBytes == 0 { return }
         guard let incoming else {
-            return reject(buffer.count == 0 ? "EOF" : "unexpected EOF")
+            return reject(buffer.count == 0 && missingBytes == nil ? "EOF" : "unexpected EOF")
         }
         timer?.cancel()
+        if incoming.message.carriesV2Keys {
+            let decision = transport.deliver([incoming.message], databasesAreDurable: true)
+            return respond { $0.decision(decision) }
+        }
         guard let writer else {
             return notSaved(SnapshotRejection(description: "no database follows the message"))
         }
@@ -116,19 +138,48 @@ final class SnapshotReceiver: HTTPBodySink {
             return reject("rafthttp: error limit exceeded")
         }
         let length = Int(announced)
-        guard buffer.count - 8 >= length else {
-            // A buffer that doubles would hold the v2 keys twice while it is copied. The sender
-            // must first show that the length is no mere claim.
-            if buffer.count > length / 8 { buffer.reserve(8 + length + SnapshotLimits.chunkBytes) }
-            return
+        if length > SnapshotLimits.chunkBytes {
+            guard takeSlot() else { return }
+            buffer.consume(8)
+            missingBytes = length
+        } else if buffer.count - 8 >= length {
+            let bytes = buffer.slice(at: 8, count: length)
+            buffer.consume(8 + length)
+            take(Result { try Message(decoding: bytes) })
         }
+    }
+
+    private func continueLongMessage() -> EventLoopFuture<Void> {
+        guard let missing = missingBytes, missing > 0 else { return loop.makeSucceededVoidFuture() }
+        missingBytes = max(0, missing - buffer.count)
+        let accepted = saveBuffer(limit: missing)
+        guard missingBytes == 0, let writer else { return accepted }
+        let done = loop.makePromise(of: Void.self)
+        writer.finish { try Message.decode($0.take()) }.assumeIsolated().whenComplete { result in
+            if self.isOver { return done.succeed() }
+            if case .success = result { self.writer = nil }
+            self.missingBytes = nil
+            self.take(result)
+            self.beginDatabase().cascade(to: done)
+            if self.hasEnded { self.complete() }
+        }
+        return done.futureResult
+    }
+
+    /// Returns false after it has refused the request.
+    private func takeSlot() -> Bool {
+        hasSlot = hasSlot || transport.snapshots.beginReceiving()
+        if !hasSlot { respond { $0.error(503, "too many snapshots are being received") } }
+        return hasSlot
+    }
+
+    private func take(_ decoded: Result<Message, any Error>) {
         let message: Message
         do {
-            message = try Message(decoding: buffer.slice(at: 8, count: length))
+            message = try decoded.get()
         } catch {
-            return reject("\(PeerCodecError.malformed(error))")
+            return error is ProtobufError ? reject("\(error)") : notSaved(error)
         }
-        buffer.consume(8 + length)
         guard message.kind == .snapshot else {
             PeerDelivery.noteWrongType(message, transport.logger)
             return respond { $0.wrongType() }
@@ -148,8 +199,10 @@ final class SnapshotReceiver: HTTPBodySink {
             let decision = transport.deliver([message])
             return respond { $0.decision(decision) }
         }
-        guard transport.snapshots.beginReceiving() else {
-            return respond { $0.error(503, "too many snapshots are being received") }
+        guard takeSlot() else { return }
+        if message.carriesV2Keys {
+            incoming = Incoming(message: message, counters: nil, start: transport.clock.monotonic())
+            return
         }
         let counters = transport.peer(message.from)?.context.counters
         counters?.snapshotsReceived.begin()
@@ -202,9 +255,8 @@ final class SnapshotReceiver: HTTPBodySink {
         buffer = PeerFrameBuffer()
         writer?.discard()
         writer = nil
-        guard let ended = incoming else { return }
-        incoming = nil
-        transport.snapshots.endReceiving()
+        if exchange(&hasSlot, with: false) { transport.snapshots.endReceiving() }
+        guard let ended = incoming.take() else { return }
         guard succeeded else {
             ended.counters?.snapshotsReceived.endFailed()
             return

@@ -1,6 +1,7 @@
 //  Sends snapshots to a peer that cannot catch up by entries (Protocol/peer-and-disk.md 2.5).
 
 import EtcdHTTPClient
+import EtcdProto
 import Logging
 import NIOCore
 import NIOHTTP1
@@ -8,7 +9,8 @@ import Raft
 import RuntimeCore
 
 /// Posts snapshots to one peer, on the Raft loop. Raft sends a peer one snapshot at a time.
-/// Callable from any thread. Calls `snapshotSent` of the delegate exactly once for each snapshot.
+/// Callable from any thread. Calls `snapshotSent` of the delegate exactly once for each snapshot,
+/// and never for the v2 keys, which are not Raft's concern.
 final class SnapshotSender: Sendable {
     /// The uploads in progress. Confined to that loop.
     private struct Running {
@@ -28,6 +30,7 @@ final class SnapshotSender: Sendable {
         let bytes: Int
         let start: Instant
         let details: Logger.Metadata
+        let carriesV2Keys: Bool
     }
 
     private let context: PeerContext
@@ -40,13 +43,12 @@ final class SnapshotSender: Sendable {
         running = .makeBoxSendingValue(Running(), eventLoop: context.loop)
     }
 
-    func send(_ message: Message, database: any DatabaseImage) {
+    func send(_ message: Message, database: (any DatabaseImage)?) {
         guard context.snapshots.beginSending() else {
             context.logger.warning(
                 "rejected database snapshot; too many transfers in progress",
                 metadata: ["remote-peer-id": "\(context.peer)"])
-            context.delegate.snapshotSent(to: context.peer, succeeded: false)
-            return
+            return refuse(message)
         }
         context.loop.execute { self.post(message, database) }
     }
@@ -59,11 +61,16 @@ final class SnapshotSender: Sendable {
         }
     }
 
-    private func post(_ message: Message, _ database: any DatabaseImage) {
-        if running.value.isStopped {
+    private func refuse(_ message: Message) {
+        if message.carriesV2Keys { return }
+        context.delegate.snapshotSent(to: context.peer, succeeded: false)
+    }
+
+    private func post(_ message: Message, _ database: (any DatabaseImage)?) {
+        // The transfer in progress has the v2 keys, too.
+        if running.value.isStopped || message.carriesV2Keys && !running.value.uploads.isEmpty {
             context.snapshots.endSending()
-            context.delegate.snapshotSent(to: context.peer, succeeded: false)
-            return
+            return refuse(message)
         }
         let body = SnapshotBody(
             message, image: database, background: context.snapshots.background,
@@ -76,11 +83,15 @@ final class SnapshotSender: Sendable {
                 "snapshot-index": "\(message.snapshot?.metadata.index ?? 0)",
                 "remote-peer-id": "\(context.peer)", "bytes": "\(body.length)",
                 "size": "\(SizeText.text(body.length))",
-            ])
+            ], carriesV2Keys: message.carriesV2Keys)
         var headers = context.identity.requestHeaders()
         headers.add(name: "Content-Type", value: "application/octet-stream")
-        context.logger.info("sending database snapshot", metadata: transfer.details)
-        context.counters.snapshotsSent.begin()
+        if transfer.carriesV2Keys {
+            context.logger.info("sending the v2 keys", metadata: transfer.details)
+        } else {
+            context.logger.info("sending database snapshot", metadata: transfer.details)
+            context.counters.snapshotsSent.begin()
+        }
         let upload = context.client.upload(
             HTTPClientRequest(
                 method: "POST", origin: transfer.url, target: "/raft/snapshot", headers: headers),
@@ -113,6 +124,14 @@ final class SnapshotSender: Sendable {
         context.snapshots.endSending()
         let now = context.clock.monotonic()
         switch outcome {
+        case .taken where transfer.carriesV2Keys:
+            return context.counters.sentBytes.add(UInt64(transfer.bytes))
+        case .localMemberRemoved where transfer.carriesV2Keys: return context.localMemberRemoved()
+        case .failed(let reason) where transfer.carriesV2Keys:
+            urls.value.failed(transfer.url)
+            return context.logger.warning(
+                "failed to send the v2 keys",
+                metadata: transfer.details.merging(["error": "\(reason)"]) { $1 })
         case .taken:
             context.activity.postSucceeded(at: now)
             context.counters.sentBytes.add(UInt64(transfer.bytes))

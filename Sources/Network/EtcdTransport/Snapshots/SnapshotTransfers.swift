@@ -18,8 +18,9 @@ enum SnapshotLimits {
     /// The lowest speed at which a receiver is expected to check a database. The sender's timeout
     /// allows for a check at this speed.
     static let checkedBytesPerSecondMin = 10 << 20
-    /// The maximum length of the message before the database. It may contain a v2 store.
-    static let messageBytesMax = 512 << 20
+    /// The maximum length of the message before the database. It may contain a v2 store, and goes
+    /// to a file if it is longer than `chunkBytes`.
+    static let messageBytesMax = 16 << 30
 }
 
 /// The storage, threads, timeouts and counters that all snapshot transfers of a member share.

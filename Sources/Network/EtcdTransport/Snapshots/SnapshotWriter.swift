@@ -2,9 +2,10 @@
 
 import NIOCore
 import NIOPosix
+import RuntimeCore
 
-/// Writes one received database to a file. Use on the event loop of its request only. Only
-/// background threads access the file.
+/// Writes one received database or message to a file. Use on the event loop of its request only.
+/// Only background threads access the file.
 final class SnapshotWriter {
     private let background: NIOThreadPool
     private let loop: any EventLoop
@@ -49,13 +50,20 @@ final class SnapshotWriter {
     /// Finishes the file. The future completes when the database is durable under the name for
     /// `index`. Only `discard` may follow.
     func commit(index: UInt64) -> EventLoopFuture<Void> {
-        let rest = chunk
-        chunk = ByteBuffer()
-        last = job(after: last) { file in
+        finish { try $0.commit(index: index) }
+    }
+
+    /// Finishes the file by `body`, which runs on a background thread. Only `discard` may follow.
+    func finish<Value: Sendable>(_ body: @escaping @Sendable (any SnapshotFile) throws -> Value)
+        -> EventLoopFuture<Value>
+    {
+        let rest = exchange(&chunk, with: ByteBuffer())
+        let result = job(after: last) { file in
             if rest.readableBytes > 0 { try file.append(rest) }
-            try file.commit(index: index)
+            return try body(file)
         }
-        return last
+        last = result.map { _ in }
+        return result
     }
 
     /// Deletes the file after its pending writes. No other call may follow.
@@ -73,10 +81,10 @@ final class SnapshotWriter {
         }
     }
 
-    private func job(
+    private func job<Value: Sendable>(
         after before: EventLoopFuture<Void>,
-        _ body: @escaping @Sendable (any SnapshotFile) throws -> Void
-    ) -> EventLoopFuture<Void> {
+        _ body: @escaping @Sendable (any SnapshotFile) throws -> Value
+    ) -> EventLoopFuture<Value> {
         let file = file
         let background = background
         let loop = loop

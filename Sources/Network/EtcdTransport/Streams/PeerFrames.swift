@@ -51,9 +51,6 @@ struct PeerFrameBuffer {
         storage.append(contentsOf: chunk.readableBytesView)
     }
 
-    /// Makes room for this many bytes in all, so that appending them copies nothing.
-    mutating func reserve(_ bytes: Int) { storage.reserveCapacity(position + bytes) }
-
     /// Returns the byte at `offset` after the consumed bytes, if it has arrived.
     func byte(at offset: Int) -> UInt8? {
         offset < count ? storage[position + offset] : nil

@@ -33,6 +33,8 @@ package struct DataDirectory: Sendable, Hashable {
     package var times: String { "\(root)/member/times" }
     /// The path of the `OutageFile`.
     package var outages: String { "\(root)/member/outages" }
+    /// Where a tool encodes the v2 store for a snapshot.
+    var temporaryV2Store: String { "\(snapshots)/tmp-v2-store" }
     /// The file of `BackupRecord`.
     var backupRecord: String { "\(root)/member/backup-line" }
 
@@ -295,6 +297,16 @@ package enum Bootstrap {
         guard let corruption = StorageCorruption(found: error) else { return "\(error)" }
         let isInDatabase = corruption.part == .database && !(error is StorageMismatch)
         return "\(error). \(Remedy(directory, in: fileSystem, isDatabaseCorrupted: isInDatabase))"
+    }
+
+    /// Returns the membership in the newest snapshot, without loading its v2 keys.
+    package static func membership(of opened: OpenedWAL) throws(BootstrapError) -> Cluster {
+        guard let snapshot = opened.snapshot else { return Cluster() }
+        do {
+            return try ClusterRecords.cluster(in: snapshot.data)
+        } catch {
+            throw BootstrapError("snapshot at index \(snapshot.metadata.index)", cause: error)
+        }
     }
 
     /// Restores the v2 keys from the newest snapshot, and returns the membership in it. The apply

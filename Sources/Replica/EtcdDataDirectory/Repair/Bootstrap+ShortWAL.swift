@@ -65,7 +65,7 @@ extension Bootstrap {
         let metadata = SnapshotMetadata(
             confState: ConfState(database.cluster), index: database.applied,
             term: database.recordsTerm ? database.appliedTerm : lastTerm)
-        var data = ClusterRecords.saved(database.cluster)
+        var image = ClusterRecords.image(of: database.cluster)
         if let keys = try SavedV2Keys.load(from: backend) {
             let v2State = V2State()
             // Set the membership explicitly: the v2 store contains it, but the replay has skipped
@@ -80,11 +80,12 @@ extension Bootstrap {
                 }
             } else {
                 // Before 3.6, etcd reads them from the snapshot.
-                data = Bytes(v2State.image.save())
+                image = v2State.image
             }
             try v2State.copy(at: metadata.index, metadata.term).save(in: backend)
             try backend.commit()
         }
+        let data = try image.saved(temporary: directory.temporaryV2Store, in: fileSystem)
         return Snapshot(metadata: metadata, data: data)
     }
 }

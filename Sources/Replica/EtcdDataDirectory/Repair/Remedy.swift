@@ -199,7 +199,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
             let files = try? Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
                 .survey(),
             let file = files.compactMap({ try? $0.content.get() }).first,
-            let saved = try? V2State().restore(file).get()
+            let saved = try? ClusterRecords.cluster(in: file.data)
         {
             cluster = saved
             index = file.metadata.index

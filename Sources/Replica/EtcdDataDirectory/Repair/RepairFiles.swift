@@ -378,10 +378,7 @@ package struct RepairFiles: Sendable {
     private func keepV2Keys() throws {
         guard let old = try? Backend.openReadOnly(directory.database, in: files) else { return }
         defer { old.close() }
-        guard let keys = try? SavedV2Keys.load(from: old), old.views.corruption == nil else {
-            return
-        }
-        try keys.keep(in: receivedDatabase, replacing: old)
+        try SavedV2Keys.keep(of: old, in: receivedDatabase)
     }
 
     private func begin(

@@ -51,7 +51,7 @@ package final class ArchiveReplay {
             guard let keys = try SavedV2Keys.load(from: backend), keys.status.index == applied
             else { throw BackupError("the backup lacks the v2 keys of its last entry") }
             v2State.updateStatus { $0.outdate() }
-            v2State.restore(keys, databaseIndex: applied, membership: cluster)
+            v2State.restore(keys.status, databaseIndex: applied, membership: cluster) { keys.image }
             v3 = try V3State(
                 backend: backend, confState: ConfState(),
                 settings: V3State.Settings(

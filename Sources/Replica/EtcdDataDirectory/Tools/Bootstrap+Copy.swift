@@ -71,7 +71,7 @@ extension Bootstrap {
         let snapshot = state.snapshot
         let start = state.start
         var contents = state.log
-        var version = try snapshot.map { try V2State().restore($0).get().version } ?? nil
+        var version = try snapshot.map { try ClusterRecords.cluster(in: $0.data).version } ?? nil
         for position in contents.entries.indices {
             let entry = contents.entries[position]
             let payload = entry.kind == .normal ? try EntryPayload.decode(entry.data) : .empty

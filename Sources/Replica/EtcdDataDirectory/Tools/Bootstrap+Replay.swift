@@ -62,8 +62,10 @@ extension Bootstrap {
         let isWhole = log.corruption == nil && log.entries.last?.index ?? log.start.index >= applied
         if isWhole, v2State.followsFromLog(beside: backend) { return cluster.version }
         // Ignore a corrupted record of v2 keys, because the WAL may still have these keys.
-        if let record = try? SavedV2Keys.load(from: backend) {
-            v2State.restore(record, databaseIndex: applied, membership: cluster)
+        if let record = try? SavedV2Keys.status(in: backend) {
+            try v2State.restore(record, databaseIndex: applied, membership: cluster) {
+                try SavedV2Keys.load(from: backend)?.image
+            }
         }
         return cluster.version
     }

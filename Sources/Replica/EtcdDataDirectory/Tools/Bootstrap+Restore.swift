@@ -47,10 +47,11 @@ extension Bootstrap {
             } catch {
                 corruption = error
             }
-            let data =
-                try adopt(
-                    keys, at: metadata, cluster, in: backend, steps: v2Steps(for: revisionBump),
-                    matchesEtcd: matchesEtcd) ?? ClusterRecords.saved(cluster)
+            let image = try adopt(
+                keys, at: metadata, cluster, in: backend, steps: v2Steps(for: revisionBump),
+                matchesEtcd: matchesEtcd)
+            let data = try (image ?? ClusterRecords.image(of: cluster))
+                .saved(temporary: directory.temporaryV2Store, in: fileSystem)
             if revisionBump > 0 { _ = try RevisionBump.apply(revisionBump, to: backend) }
             DatabaseRecords.setApplied(
                 metadata.index, metadata.term, metadata.confState, in: backend)
@@ -84,12 +85,12 @@ extension Bootstrap {
     /// Makes the v2 keys in the database those of the new cluster at its first snapshot, and raises
     /// their index.
     ///
-    /// - Returns: the saved v2 store if the snapshot must contain it, because etcd before 3.6 reads
+    /// - Returns: the v2 store if the snapshot must contain it, because etcd before 3.6 reads
     ///   the keys from there; otherwise `nil`.
     private static func adopt(
         _ record: SavedV2Keys?, at metadata: SnapshotMetadata, _ cluster: Cluster,
         in backend: Backend, steps: Int, matchesEtcd: Bool
-    ) throws -> Bytes? {
+    ) throws -> V2Image? {
         let v2State = V2State()
         // A member with the same ID must not inherit client URLs, which show that it has run.
         v2State.replace(by: record?.image, at: metadata.index, membership: Cluster())
@@ -100,6 +101,6 @@ extension Bootstrap {
         if record != nil || raises && isOnlyCopy {
             try v2State.copy(at: metadata.index, metadata.term).save(in: backend)
         }
-        return raises && !isOnlyCopy ? Bytes(v2State.image.save()) : nil
+        return raises && !isOnlyCopy ? v2State.image : nil
     }
 }

@@ -119,7 +119,7 @@ struct OutageMonitor {
         // After an error, such as a full disk, the next outage only looks longer.
         try? file.write(outages)
         outputs.append(
-            .background {
+            .sync {
                 try? file.sync()
                 return .outagesSaved
             })

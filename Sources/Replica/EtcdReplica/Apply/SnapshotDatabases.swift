@@ -9,6 +9,9 @@ import RuntimeCore
 package final class SnapshotDatabases: Sendable {
     private struct Pinned {
         let database: BackendSnapshot
+        let peer: MemberID
+        /// The index of the snapshot. A later one may be made before its message has been sent.
+        let index: LogIndex
         let since: Instant
     }
 
@@ -24,19 +27,26 @@ package final class SnapshotDatabases: Sendable {
     /// happens when consensus never sends the snapshot message.
     private static let unclaimedMilliseconds: UInt64 = 30_000
 
-    private let pinned = Locked<[MemberID: Pinned]>([:])
+    private let pinned = Locked<[Pinned]>([])
     private let transfers = Locked<[MemberID: Transfer]>([:])
 
     package init() {}
 
-    func put(_ database: BackendSnapshot, for peer: MemberID, now: Instant) {
-        pinned.withLock { $0[peer] = Pinned(database: database, since: now) }
+    func put(_ database: BackendSnapshot, at index: LogIndex, for peer: MemberID, now: Instant) {
+        pinned.withLock {
+            $0.append(Pinned(database: database, peer: peer, index: index, since: now))
+        }
         transfers.withLock { $0[peer]?.isComplete = false }
     }
 
-    /// Removes and returns the database that belongs to the snapshot message for `peer`.
-    package func take(for peer: MemberID) -> BackendSnapshot? {
-        pinned.withLock { $0.removeValue(forKey: peer)?.database }
+    /// Removes and returns the database that belongs to a snapshot message. Releases the
+    /// earlier ones of its receiver.
+    package func take(for message: Message) -> BackendSnapshot? {
+        guard let index = message.snapshot?.metadata.index else { return nil }
+        return pinned.withLock { pinned in
+            defer { pinned.removeAll { $0.peer == message.to && $0.index <= index } }
+            return pinned.last { $0.peer == message.to && $0.index == index }?.database
+        }
     }
 
     /// Records that the transport has sent `count` more bytes of a database to `peer`.
@@ -52,7 +62,7 @@ package final class SnapshotDatabases: Sendable {
     func dropUnclaimed(now: Instant) {
         pinned.withLock { pinned in
             let oldest = SnapshotDatabases.unclaimedMilliseconds
-            pinned = pinned.filter { $0.value.since.advanced(byMilliseconds: oldest) > now }
+            pinned = pinned.filter { $0.since.advanced(byMilliseconds: oldest) > now }
         }
     }
 }

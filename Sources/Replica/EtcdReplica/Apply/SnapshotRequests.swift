@@ -9,22 +9,22 @@ struct SnapshotRequests {
     /// without the delay the disk would still be full.
     private static let errorResponseMilliseconds: UInt64 = 500
 
-    /// Followers whose snapshot waits until the Raft configuration is known.
+    /// Followers whose snapshot waits for the Raft configuration, or for another snapshot.
     private var held: [MemberID] = []
     /// Followers whose snapshot has failed, for example on a full disk. Consensus receives the
     /// error at the time `until`.
     private var rejected: [(peer: MemberID, until: Instant)] = []
 
-    mutating func hold(_ peer: MemberID) { held.append(peer) }
+    mutating func hold(_ peers: [MemberID]) { held += peers }
 
     mutating func takeHeld() -> [MemberID] {
         defer { held = [] }
         return held
     }
 
-    mutating func reject(_ peer: MemberID, now: Instant) {
+    mutating func reject(_ peers: [MemberID], now: Instant) {
         let until = now.advanced(byMilliseconds: SnapshotRequests.errorResponseMilliseconds)
-        rejected.append((peer, until))
+        rejected += peers.map { ($0, until) }
     }
 
     /// Removes and returns the followers whose errors are due.

@@ -26,10 +26,6 @@ struct SnapshotSchedule {
     private(set) var isForced = false
     /// The size of the entries applied after `last`.
     private var logBytes = 0
-    /// Set while another thread writes the file of a snapshot: whether that snapshot was forced.
-    var writesForced: Bool?
-    /// No snapshot is saved before this time, because the last file did not fit on the disk.
-    var pausesUntil = Instant(nanoseconds: 0)
 
     init(
         interval: UInt64, last: LogIndex, members: MemberDirectory,

@@ -19,8 +19,6 @@ package struct EntryRead: Sendable {
         case snapshotIsSmaller
         /// The follower lacks more entries than `--snapshot-catchup-entries`.
         case tooManyEntries
-        /// The follower has all entries, but no current copy of the v2 keys.
-        case lostV2Keys
     }
 
     /// A multiple of the size of a snapshot, plus a number of bytes.

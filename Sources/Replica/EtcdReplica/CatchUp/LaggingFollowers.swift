@@ -43,8 +43,6 @@ struct LaggingFollowers {
     private static let patienceMilliseconds = 4 * CatchUpTrend.periodMilliseconds
     /// A follower that does not respond for this long counts as stopped.
     private static let silenceMilliseconds = 2 * CatchUpTrend.periodMilliseconds
-    /// After this time, a follower's report of its v2 keys is newer than its last snapshot.
-    private static let reportMilliseconds: UInt64 = 15_000
 
     private let settings: ConsensusRole.Settings
     private let sensors: ConsensusRole.Sensors
@@ -58,8 +56,6 @@ struct LaggingFollowers {
     /// The position of the WAL's end at the last tick, in bytes.
     private var walBytes = 0
     private var closedIndex = LogIndex(0)
-    /// When each member was last seen to wait for a snapshot, or to restore one.
-    private var lastSnapshots: [MemberID: Instant] = [:]
 
     init(
         settings: ConsensusRole.Settings, sensors: ConsensusRole.Sensors, status: ReplicaStatus,
@@ -159,16 +155,6 @@ struct LaggingFollowers {
         }
     }
 
-    /// Sends a snapshot to a member that has reported that it has no current copy of the v2 keys,
-    /// unless that report may be older than its last snapshot.
-    mutating func replaceV2Keys(
-        of id: MemberID, _ node: inout RawNode, _ now: Instant, _ outputs: inout [ConsensusOutput]
-    ) {
-        let next = lastSnapshots[id]?.advanced(byMilliseconds: Self.reportMilliseconds) ?? now
-        guard now >= next, node.replaceState(of: id) else { return }
-        note(.lostV2Keys, at: track(id, commit: node.commit, now), &outputs)
-    }
-
     /// Handles the reason why a follower gets a snapshot, once for all attempts to send it.
     private mutating func note(
         _ refusal: EntryRead.Refusal, at place: Int, _ outputs: inout [ConsensusOutput]
@@ -199,9 +185,6 @@ struct LaggingFollowers {
             exchange(&followers[place].isReceivingSnapshot, with: false)
         else { return }
         followers[place].failedSnapshots = succeeded ? 0 : followers[place].failedSnapshots + 1
-        if followers[place].refusal == .lostV2Keys {
-            status.failedV2Snapshots.withLock { $0[id] = succeeded ? nil : ($0[id] ?? 0) + 1 }
-        }
         // The bytes of a failed transfer are no progress.
         if succeeded { followers[place].refusal = nil } else { followers[place].trend.skipPeriod() }
     }
@@ -244,9 +227,6 @@ struct LaggingFollowers {
     private mutating func observe(
         _ progress: MemberProgress, _ raft: RaftStatus, _ health: MemberHealth, _ now: Instant
     ) {
-        if progress.needsSnapshot || health.contains(.restoring) {
-            lastSnapshots[progress.id] = now
-        }
         if isUnreachable(progress) { absent.insert(progress.id) }
         guard progress.recentActive, progress.silentTicks <= 1 else { return }
         if health.contains(.restoring) {
@@ -364,7 +344,6 @@ extension EntryRead.Refusal {
         case .closed: "it might apply the entries that it lacks with another result"
         case .snapshotIsSmaller: "the snapshot is smaller than the entries that it lacks"
         case .tooManyEntries: "it lacks more entries than --snapshot-catchup-entries"
-        case .lostV2Keys: "it has no current copy of the v2 keys"
         }
     }
 }

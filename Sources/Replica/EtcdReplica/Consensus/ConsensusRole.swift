@@ -210,8 +210,6 @@ package struct ConsensusRole: Role, ~Copyable {
             node.reportSnapshot(id, succeeded: succeeded)
         case .transferLeadership(let target):
             node.transferLeadership(to: target)
-        case .replaceV2Keys(let id):
-            lagging.replaceV2Keys(of: id, &node, now, &outputs)
         case .stopping:
             // The member may still win an election before it has stopped.
             status.publish(partingTerm: Term(.max))

@@ -1,5 +1,7 @@
 //  The message queues of the roles.
 
+import EtcdProto
+package import Raft
 package import RuntimeCore
 import Synchronization
 
@@ -93,6 +95,15 @@ package struct RoleMailboxes: Sendable {
     package init(capacity: Int? = nil) {
         consensus = Mailbox(capacity: capacity ?? Limits.proposalQueueMax)
         apply = Mailbox(capacity: capacity ?? Limits.roleQueueMax)
+    }
+
+    /// Posts messages of a peer. Returns false if the mailbox is full.
+    package func deliver(_ messages: [Message]) -> Bool {
+        // The v2 keys arrive alone, by a request of their own.
+        guard let first = messages.first, first.carriesV2Keys else {
+            return consensus.post(.messages(messages))
+        }
+        return apply.post(.v2KeysReceived(first))
     }
 
     package var consensusPort: any Port<ConsensusInput> { ConsensusPort(mailbox: consensus) }

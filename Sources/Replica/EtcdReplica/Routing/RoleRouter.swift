@@ -30,7 +30,7 @@ package final class RoleRouter: Sendable {
         ///
         /// - Parameters:
         ///   - snapshots: encodes snapshots with many v2 keys; `nil` for `background`.
-        ///   - syncs: runs the fsyncs of database commits, and no long-running work.
+        ///   - syncs: runs the fsyncs of the apply role, and no long-running work.
         ///   - walReads: reads entries from the WAL, which is in `files`.
         package init(
             send: @escaping @Sendable ([Message]) -> Void, background: any BackgroundPool,
@@ -135,6 +135,8 @@ package final class RoleRouter: Sendable {
             case .log(let input): log.postReserved(input)
             case .peers(let change): listeners.peers(change)
             case .event(let event): listeners.event(event)
+            case .send(let messages): listeners.send(messages)
+            case .sync(let work): listeners.syncs.submit { [apply] in apply.postReserved(work()) }
             case .background(let work):
                 listeners.background.submit { [apply] in apply.postReserved(work()) }
             case .encodeSnapshot(let work):

@@ -229,15 +229,10 @@ package struct WALRole: Role {
     /// promises that the file exists (Ordering.md, *snapshot order*).
     private func save(_ snapshot: Snapshot) throws(WALError) {
         let start = clock.monotonic()
-        // A large snapshot is encoded while it is written, which saves a copy.
-        let file = snapshot.data.count <= Snapshotter.partBytes ? Snapshotter.encode(snapshot) : nil
+        let file = try EncodedSnapshot(snapshot)
         let encoded = clock.monotonic()
         metrics.snapshotEncoding.observe(nanoseconds: encoded.nanoseconds(since: start))
-        if let file {
-            try snapshotter.save(file, of: snapshot.metadata)
-        } else {
-            try snapshotter.save(snapshot)
-        }
+        try snapshotter.save(file)
         metrics.snapshotSync.observe(
             nanoseconds: clock.monotonic().nanoseconds(since: encoded))
         try record(snapshot.metadata)

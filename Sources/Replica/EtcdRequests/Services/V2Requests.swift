@@ -11,16 +11,10 @@ package import RuntimeCore
 
 /// Reads and writes of the v2 keys.
 package final class V2Requests: Sendable {
-    /// The time that a member may take to read a large `content` entry. Meanwhile it still reports
-    /// that it has no current copy, but needs no snapshot.
-    private static let contentMilliseconds: UInt64 = 20_000
-
     private let replica: Replica
     private let proposer: Proposer
     private let apply: any Port<ApplyInput>
     private let peers: any PeerConnectivity
-    /// Until when other members may still be reading the last `content` entry.
-    private let contentEnd = Locked(Instant(nanoseconds: 0))
 
     init(
         _ replica: Replica, proposer: Proposer, apply: any Port<ApplyInput>,
@@ -85,9 +79,9 @@ package final class V2Requests: Sendable {
 
     // MARK: Equal copies
 
-    /// Suspends v2 writes while any member cannot store v2 keys. After the last such member has
-    /// left, makes all members' copies of the v2 keys equal again, and replaces a copy that is
-    /// lost. Call it every few seconds on every member.
+    /// Suspends v2 writes while any member cannot store v2 keys. The leader gives its copy to
+    /// the members that have no current one, and ends the suspension. Call it every few seconds on
+    /// every member.
     ///
     /// While the v2 API is not in use, no Raft entry is needed to suspend writes, because
     /// `writeError` rejects the first write. So the WAL of a mixed cluster contains nothing that
@@ -99,28 +93,47 @@ package final class V2Requests: Sendable {
         v2State.publish(rejectsBareRequests: reason != nil)
         guard members.clusterRelease.hasV2KeysEntries else { return }
         let keys = v2State.status
-        let now = replica.clock.monotonic()
-        let leads = replica.status.leads(at: now)
-        if let reason {
-            guard keys.suspension == nil, v2State.isInUse else { return }
+        if let reason, keys.suspension == nil, v2State.isInUse {
             proposer.proposeInternal(.v2Keys(.suspend(reason: reason)))
-        } else if keys.suspension != nil {
-            contentEnd.withLock { $0 = now.advanced(byMilliseconds: Self.contentMilliseconds) }
-            guard leads, let best = bestCopy(keys) else { return }
-            if best == members.localID {
-                _ = apply.post(.proposeV2KeysContent)
-            } else {
-                proposer.transferLeadership(to: best)
-            }
-        } else if !keys.isCurrent {
-            requestCopy(leads: leads)
-        } else if leads, wereWritten, contentEnd.withLock({ now >= $0 }) {
-            for member in members.list where member.id != members.localID {
-                guard case .stored(_, isCurrent: false) = peers.v2Keys(of: member.id) else {
-                    continue
-                }
-                sendCopy(to: member)
-            }
+        }
+        let leads = replica.status.leads(at: replica.clock.monotonic())
+        if keys.isCurrent {
+            if leads { shareCopy(resumes: reason == nil && keys.suspension != nil) }
+        } else if reason == nil {
+            findCopy(keys, leads: leads)
+        }
+    }
+
+    /// Sends the keys to the members that lack them. Only a leader has recent reports of that.
+    ///
+    /// - Parameter resumes: whether to end the suspension. That needs a quorum of current copies,
+    ///   because a write is durable only with the keys that it changes.
+    private func shareCopy(resumes: Bool) {
+        if replica.status.isOutvoted { return }
+        let lacking = members.list.filter { member in
+            guard case .stored(_, let isCurrent) = peers.v2Keys(of: member.id) else { return false }
+            return !isCurrent && member.id != members.localID
+        }
+        if !lacking.isEmpty { _ = apply.post(.shareV2Keys(.send(lacking.map(\.id)))) }
+        if resumes, names(ofMembersWith: .unknown) == nil,
+            2 * lacking.count(where: { !$0.isLearner })
+                < members.list.count(where: { !$0.isLearner })
+        {
+            _ = apply.post(.shareV2Keys(.resume))
+        }
+    }
+
+    /// Makes the member with the best copy the leader, and that copy the current one. Without keys,
+    /// a copy is needed only for the first write of this member's clients, so a follower then asks
+    /// for it by a suspension.
+    private func findCopy(_ own: V2KeysStatus, leads: Bool) {
+        let isNeeded = wereWritten || own.suspension != nil
+        guard isNeeded || replica.configuration.servesV2 else { return }
+        if leads, let best = bestCopy(own) {
+            guard best == members.localID else { return proposer.transferLeadership(to: best) }
+            _ = apply.post(.shareV2Keys(.choose))
+        } else if !leads, !isNeeded, names(ofMembersWith: .unknown) == nil {
+            proposer.proposeInternal(.v2Keys(.suspend(reason: "a member has no copy of them")))
         }
     }
 
@@ -146,25 +159,6 @@ package final class V2Requests: Sendable {
         return .other("etcdserver: a backup of this member would lack the v2 keys; \(advice)")
     }
 
-    /// Has a snapshot sent to a follower without a current copy. If two have failed, for example
-    /// because its disk has no room for a second database, uses the smaller `content` entry.
-    private func sendCopy(to follower: Member) {
-        let failures = replica.status.failedV2Snapshots.withLock { $0[follower.id] } ?? 0
-        guard failures >= 2, v2State.savedBytes <= Limits.v2ContentBytesMax, suspend(for: follower)
-        else { return proposer.replaceV2Keys(of: follower.id) }
-        replica.status.failedV2Snapshots.withLock { $0[follower.id] = nil }
-    }
-
-    /// Proposes to suspend the keys until a `content` entry gives `member` a copy. Returns false,
-    /// and does nothing, while an unknown member would delay that entry.
-    @discardableResult
-    private func suspend(for member: Member?) -> Bool {
-        guard names(ofMembersWith: .unknown) == nil else { return false }
-        let name = member.map { $0.isStarted ? $0.name : "\($0.id)" } ?? "a member"
-        proposer.proposeInternal(.v2Keys(.suspend(reason: "\(name) has no current copy of them")))
-        return true
-    }
-
     /// Whether any member is known to have had v2 keys.
     private var wereWritten: Bool {
         v2State.isInUse || v2State.lastChange > 0
@@ -174,29 +168,6 @@ package final class V2Requests: Sendable {
                 }
                 return lastChange > 0
             }
-    }
-
-    /// Takes the next step to a current copy for this member. Only a leader has recent reports of
-    /// the other copies.
-    ///
-    /// A leader with a current copy sends this member a snapshot while writes go on. That needs a
-    /// quorum without this member, which two voters never have. In all other cases the keys are
-    /// suspended for a `content` entry.
-    private func requestCopy(leads: Bool) {
-        let voters = members.list.filter { !$0.isLearner }
-        if wereWritten, voters.count > 2 || members.isLocalLearner {
-            guard leads else { return }
-            let outvoted = replica.status.outvotedMembers
-            let sources = voters.map(\.id).filter {
-                guard case .stored(_, let isCurrent) = peers.v2Keys(of: $0) else { return false }
-                return isCurrent && $0 != members.localID && !outvoted.contains($0)
-            }
-            if let source = sources.first(where: { peers.activeSince($0) != nil }) {
-                return proposer.transferLeadership(to: source)
-            }
-        }
-        // Without keys, a copy is needed only for the first write of this member's clients.
-        if wereWritten || replica.configuration.servesV2 { suspend(for: members.local) }
     }
 
     /// Why v2 writes must be suspended, with the names of the members that cannot store them; `nil`
@@ -225,27 +196,29 @@ package final class V2Requests: Sendable {
         return found.map { $0.isStarted ? $0.name : "\($0.id)" }.joined(separator: ", ")
     }
 
-    /// Returns the member with the best copy of the v2 keys, which should replace all other copies.
-    /// Returns `nil` if a member has not reported its copy, or if the best copy is on a member that
-    /// may not lead: a learner, or an outvoted member.
+    /// Returns the member with the best copy of the v2 keys. Returns `nil` if a member that has not
+    /// reported may have a better one, or if that member may not lead: a learner, or an outvoted
+    /// member.
     ///
-    /// - Parameter own: the status of this member's copy.
+    /// - Parameter own: the status of this member's copy, which is not current.
     private func bestCopy(_ own: V2KeysStatus) -> MemberID? {
-        var best = (id: members.localID, lastChange: own.lastChange, isCurrent: own.isCurrent)
-        var canLead = !replica.status.isOutvoted
         let outvoted = replica.status.outvotedMembers
+        let mayLead = { (member: Member) in !member.isLearner && !outvoted.contains(member.id) }
+        var best = (id: members.localID, lastChange: own.lastChange)
+        var (canLead, isCertain) = (!replica.status.isOutvoted, true)
         let others = members.list.filter { $0.id != members.localID }
         // Of equal copies, the first one wins.
-        for member in others.filter({ !outvoted.contains($0.id) })
-            + others.filter({ outvoted.contains($0.id) })
-        {
-            guard case .stored(let lastChange, let isCurrent) = peers.v2Keys(of: member.id)
-            else { return nil }
+        for member in others.filter(mayLead) + others.filter({ !mayLead($0) }) {
+            guard case .stored(let lastChange, let isCurrent) = peers.v2Keys(of: member.id) else {
+                isCertain = false
+                continue
+            }
             // A current copy contains everything.
-            if best.isCurrent || !isCurrent && lastChange <= best.lastChange { continue }
-            best = (member.id, lastChange, isCurrent)
-            canLead = !member.isLearner && !outvoted.contains(member.id)
+            if isCurrent { return mayLead(member) ? member.id : nil }
+            if lastChange <= best.lastChange { continue }
+            best = (member.id, lastChange)
+            canLead = mayLead(member)
         }
-        return canLead ? best.id : nil
+        return canLead && isCertain ? best.id : nil
     }
 }

@@ -4,7 +4,7 @@ import EtcdMembership
 import EtcdProto
 import EtcdV2Store
 import Logging
-import Raft
+package import Raft
 import RuntimeCore
 
 extension Applier {
@@ -37,48 +37,85 @@ extension Applier {
             reply(to: request, .failed(error), &replies)
         case .request(let request):
             apply(request, at: entry.index, &replies)
-        case .suspend(let reason):
-            let status = v2State.status
-            if isObsolete || entry.index <= status.index || status.suspension != nil { break }
-            v2State.updateStatus { $0.suspension = reason }
-            logger.warning(
-                "v2 keys are read-only from now on", metadata: ["reason": "\(reason)"])
-        case .content(let store, let term, let digest):
-            // In another term, requests may have been applied since the store was saved.
-            if isObsolete || entry.index <= v2State.status.index || entry.term != term { break }
-            let isEqual = digest != nil && digest == v2State.digest
-            let isRead = replaceStore(by: isEqual ? nil : store, at: entry.index, &replies)
-            // Members with an equal copy accept writes again. Without a digest, all members fail.
-            if !isRead, digest != nil { v2State.updateStatus { $0.outdate() } }
+        case .suspend, .content:
+            guard !isObsolete, entry.index > v2State.status.index else { break }
+            return applyDecision(change, of: entry, &replies)
         }
         return .none
+    }
+
+    /// Applies an entry that begins or ends a suspension.
+    private func applyDecision(
+        _ change: V2KeysEntry, of entry: Entry, _ replies: inout ReplyBatches
+    ) -> Outcome {
+        func keep(_ image: V2Image? = nil, suspension: String? = nil) {
+            let ended = v2State.replace(
+                by: image, at: entry.index, membership: members.snapshot, suspension: suspension)
+            for watch in ended { replies.add(watch, .v2WatchEnded) }
+            if suspension == nil { logger.info("v2 keys are writable again") }
+        }
+        switch change {
+        case .suspend(let reason, let chosen):
+            if v2State.status.suspension == nil {
+                logger.warning(
+                    "v2 keys are read-only from now on", metadata: ["reason": "\(reason)"])
+                v2State.updateStatus { $0.suspension = reason }
+            }
+            guard let chosen else { break }
+            if v2State.matches(chosen) {
+                keep(suspension: reason)
+            } else {
+                v2State.updateStatus { $0.isCurrent = false }
+            }
+            return .v2KeysChosen
+        // In another term, requests may have been applied since the digest was taken.
+        case .content(let store, entry.term, let digest):
+            if let digest, v2State.isCurrent, v2State.matches(digest) {
+                keep()
+            } else if let image = store.isEmpty ? nil : read(compressed: store) {
+                keep(image)
+            } else if digest != nil {
+                // Members with an equal copy accept writes again. Without a digest, all fail.
+                v2State.updateStatus { $0.outdate() }
+            }
+        case .content, .request: break
+        }
+        return .none
+    }
+
+    /// Applies an entry again if it is a `V2KeysEntry`, to the received copy in `keys`.
+    package func redo(_ entry: Entry, on keys: V2State) {
+        guard entry.kind == .normal,
+            case .internalRequest(let request)? = try? EntryPayload.decode(entry.data),
+            case .v2Keys(let change) = request.kind
+        else { return }
+        let silent = Applier(
+            v3: v3, v2State: keys, now: now, registry: ProposalRegistry(), members: members,
+            logger: Logger(label: "redo") { _ in SwiftLogNoOpLogHandler() },
+            maxLearners: maxLearners, timer: nil)
+        var replies = ReplyBatches()
+        _ = silent.apply(change, of: entry, &replies)
     }
 
     /// Raises the index of the v2 store. Not below version 3.6, where members of etcd store the v2
     /// keys, too, and would ignore the entry.
     func raiseV2Index(at index: LogIndex) {
         guard members.clusterRelease.hasV2KeysEntries, index > v2State.status.index else { return }
+        v2State.noteOtherChange(at: index)
         v2State.change { $0.raiseIndex(steps: 1) }
     }
 
-    /// - Parameter compressed: the leader's store; `nil` if this member has the same keys.
-    /// - Returns: false if that store cannot be read.
-    private func replaceStore(
-        by compressed: Bytes?, at index: LogIndex, _ replies: inout ReplyBatches
-    ) -> Bool {
+    /// Returns the store in a `content` entry; `nil` if it cannot be read.
+    private func read(compressed: Bytes) -> V2Image? {
+        if v3.views.memory.isHalfFull { v2State.releaseKeys() }
+        let reader = Gzip.Reader(compressed)
         do {
-            let image = try compressed.map {
-                try V2Image(saved: Bytes(Gzip.decompressed($0, bytesMax: Limits.v2StoreBytesMax)))
+            return try V2Image(memory: v2State.shares) {
+                try reader.next(LongBytes.partBytes).map { Bytes($0) }
             }
-            let ended = v2State.replace(by: image, at: index, membership: members.snapshot)
-            for watch in ended { replies.add(watch, .v2WatchEnded) }
-            logger.info(
-                "v2 keys are equal on all members, and writable again",
-                metadata: ["size-bytes": "\(v2State.savedBytes)", "index": "\(index)"])
-            return true
         } catch {
             logger.error("cannot read the v2 keys of the leader", metadata: ["error": "\(error)"])
-            return false
+            return nil
         }
     }
 

@@ -22,6 +22,8 @@ package struct Applier {
         case clusterVersion(isLower: Bool)
         /// A downgrade was enabled or cancelled.
         case downgrade
+        /// No copy of the v2 keys was current, and the entry has chosen one.
+        case v2KeysChosen
         /// The entry was a membership change, with or without effect. The consensus role must be
         /// notified. The `PeerChange` may concern the local member, too.
         case membership(ConfChangeV2, PeerChange?)
@@ -270,6 +272,7 @@ package struct Applier {
 
     /// Changes the membership records in the v2 store, unless it already contains the entry.
     private func updateRecords(at index: LogIndex, _ body: () throws -> Void) rethrows {
+        v2State.noteOtherChange(at: index)
         if index > v2State.status.index { try body() }
     }
 

@@ -160,6 +160,11 @@ package enum ClusterRecords {
 
     private static let epoch = WallTime(unixNanoseconds: 0)
 
+    /// Returns the membership in a saved store, without loading its keys.
+    package static func cluster(in saved: LongBytes) throws -> Cluster {
+        try cluster(in: V2Store(V2Image(restOf: saved)))
+    }
+
     /// Returns the membership in a restored store.
     package static func cluster(in store: V2Store) throws(ClusterRecordError) -> Cluster {
         var members: [Member] = []

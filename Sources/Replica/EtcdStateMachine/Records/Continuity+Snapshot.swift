@@ -18,7 +18,7 @@ extension Continuity {
     ///   - isOutvoted: whether a majority contradicts the member. That counts unless its database
     ///     is a copy, as it is after the first snapshot.
     package init(
-        ofDatabase path: String, saved: Bytes, after own: Backend, v2Keys: V2Image?,
+        ofDatabase path: String, saved: LongBytes, after own: Backend, v2Keys: V2Image?,
         isOutvoted: Bool
     ) throws(BackendError) {
         let ours = LineageRecord(in: own)
@@ -52,7 +52,7 @@ extension Continuity {
         }
     }
 
-    private init(saved: Bytes, after image: V2Image) {
+    private init(saved: LongBytes, after image: V2Image) {
         let own = V2Store(image)
         // A snapshot that has only the membership leaves the member's v2 keys as they are.
         guard ClusterRecords.hasKeys(own), let found = try? V2Succession(of: saved, after: image),

@@ -25,18 +25,18 @@ package struct SavedV2Keys: Sendable {
     package static func load(unlocked path: String, in fileSystem: any FileSystem) throws
         -> SavedV2Keys?
     {
-        let (values, isComplete) = try UnlockedReader.contents(
+        let bucket = try UnlockedReader.contents(
             ofBucket: V2KeysRecords.bucket.name, path: path, in: fileSystem)
-        if values[V2KeysHeader.key] == nil, !values.isEmpty || !isComplete {
+        if bucket[V2KeysHeader.key] == nil, !bucket.isEmpty || !bucket.isComplete {
             throw V2KeysCorruption(description: "the saved v2 keys have no status")
         }
-        return try load(memory: .unlimited) { values[$0] }
+        return try load(memory: .unlimited) { bucket[$0] }
     }
 
     /// Returns the status of the copy in the database, after it has verified the checksums of the
     /// copy; `nil` if there is none.
     package static func status(in backend: Backend) throws(V2KeysCorruption) -> V2KeysStatus? {
-        try verifiedHeader { backend.get(V2KeysRecords.bucket, key: $0) }?.status
+        try status { backend.get(V2KeysRecords.bucket, key: $0) }
     }
 
     /// Why the v2 keys in the database cannot be used; `nil` if they can, or if there are none.
@@ -52,55 +52,53 @@ package struct SavedV2Keys: Sendable {
     private static func load(memory: MemoryShares, _ value: @escaping (Bytes) -> Bytes?)
         throws(V2KeysCorruption) -> SavedV2Keys?
     {
-        guard let header = try verifiedHeader(value) else { return nil }
+        guard let header = try header(value) else { return nil }
         do {
-            var keys = header.image.keys.makeIterator()
             let store = V2Store(
-                try V2Image(saved: .empty) { keys.next().flatMap(value) }, memory: memory)
-            for key in header.changes.keys {
-                var reader = ProtobufReader(value(key) ?? .empty)
+                try V2Image(memory: memory, parts: header.image.makeReader(value)), memory: memory)
+            let next = header.changes.makeReader(value)
+            while let chunk = try next() {
+                var reader = ProtobufReader(chunk)
                 while let change = try V2Change(from: &reader) { try store.redo(change) }
+                while store.hasDeleted { store.releaseDeleted() }
             }
             var image = store.image
             image.statistics.counters = header.counters
             return SavedV2Keys(status: header.status, image: image)
         } catch {
+            // A wrong checksum explains any other error.
+            _ = try status(value)
             throw V2KeysCorruption(description: "the saved v2 keys cannot be read: \(error)")
         }
     }
 
-    private static func verifiedHeader(_ value: (Bytes) -> Bytes?) throws(V2KeysCorruption)
-        -> V2KeysHeader?
+    private static func status(_ value: @escaping (Bytes) -> Bytes?) throws(V2KeysCorruption)
+        -> V2KeysStatus?
+    {
+        guard let header = try header(value) else { return nil }
+        for chunks in [header.image, header.changes] {
+            let next = chunks.makeReader(value)
+            while try next() != nil {}
+        }
+        return header.status
+    }
+
+    private static func header(_ value: (Bytes) -> Bytes?) throws(V2KeysCorruption) -> V2KeysHeader?
     {
         guard let record = value(V2KeysHeader.key) else { return nil }
-        let header: V2KeysHeader
         do throws(ProtobufError) {
-            header = try V2KeysHeader(decoding: record)
+            let header = try V2KeysHeader(decoding: record)
+            return header.image.count > 0 ? header : nil
         } catch {
             throw V2KeysCorruption(
                 description: "the status of the saved v2 keys is corrupted: \(error)")
         }
-        for chunks in [header.image, header.changes] {
-            var found = V2KeysHeader.Chunks(prefix: chunks.prefix, first: chunks.first)
-            for key in chunks.keys {
-                guard let chunk = value(key) else { break }
-                _ = found.append(chunk)
-            }
-            guard found == chunks else {
-                throw V2KeysCorruption(
-                    description: "the saved v2 keys have \(found.bytes) bytes of \(chunks.bytes), "
-                        + "or a wrong checksum")
-            }
-        }
-        return header.image.count > 0 ? header : nil
     }
 
-    /// Returns the clients' v2 keys in the database as key-value pairs; `nil` if it has no saved
-    /// store. The key of a directory ends with a slash. The `lease` field of a pair is 1 if the
-    /// node or a directory above it has a TTL.
+    /// Returns the store in the database; `nil` if there is none.
     ///
     /// - Throws: if the keys are corrupted, or are not those of the database's applied index.
-    package static func keys(in backend: Backend) throws -> [KeyValue]? {
+    package static func currentStore(in backend: Backend) throws -> V2Store? {
         guard let copy = try load(from: backend) else { return nil }
         guard copy.status.isCurrent, copy.status.index == DatabaseRecords.appliedIndex(in: backend)
         else {
@@ -108,8 +106,16 @@ package struct SavedV2Keys: Sendable {
                 description: "the v2 keys in this file may be older than the rest of it, because "
                     + "its member had no current copy or had not saved it; use another backup")
         }
+        return V2Store(copy.image)
+    }
+
+    /// Returns the clients' keys in `currentStore` as key-value pairs. The key of a directory ends
+    /// with a slash. The `lease` field of a pair is 1 if the node or a directory above it has a
+    /// TTL.
+    package static func keys(in backend: Backend) throws -> [KeyValue]? {
+        guard let store = try currentStore(in: backend) else { return nil }
         let namespace = Bytes("/1")
-        let root = V2Store(copy.image).tree(at: namespace, now: WallTime(unixNanoseconds: 0))
+        let root = store.tree(at: namespace, now: WallTime(unixNanoseconds: 0))
         var open = (root?.nodes ?? []).map { (node: $0, expires: false) }
         var pairs: [KeyValue] = []
         while let next = open.popLast() {
@@ -137,6 +143,20 @@ package struct SavedV2Keys: Sendable {
     /// keys. The received database is about to replace the `current` one, whose keys may be the
     /// only complete copy in the cluster. A later startup uses them as a copy that is not current.
     package func keep(in path: String, replacing current: Backend) throws(BackendError) {
+        try Self.keep(status, in: path, replacing: current) { self }
+    }
+
+    /// Like `keep(in:replacing:)` for the copy in `current`, if it is readable. Loads it only if
+    /// the received database needs it.
+    package static func keep(of current: Backend, in path: String) throws(BackendError) {
+        guard let status = try? status(in: current), current.views.corruption == nil else { return }
+        try keep(status, in: path, replacing: current) { try? load(from: current) }
+    }
+
+    private static func keep(
+        _ status: V2KeysStatus, in path: String, replacing current: Backend,
+        copy: () -> SavedV2Keys?
+    ) throws(BackendError) {
         if status.lastChange == 0 { return }
         let received = try current.openReceived(path)
         defer { received.close() }
@@ -145,7 +165,7 @@ package struct SavedV2Keys: Sendable {
             let isComplete = other.isCurrent && other.index >= applied
             if isComplete || other.lastChange >= status.lastChange { return }
         }
-        try save(in: received)
+        try copy()?.save(in: received)
         try received.commit()
     }
 }

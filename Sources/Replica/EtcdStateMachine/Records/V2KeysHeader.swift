@@ -34,6 +34,24 @@ struct V2KeysHeader: Equatable {
             return key(count - 1)
         }
 
+        /// Returns a function that returns the chunks in order. After the last one it returns
+        /// `nil`, or throws if they are not the ones that were appended.
+        func makeReader(_ value: @escaping (Bytes) -> Bytes?)
+            -> () throws(V2KeysCorruption) -> Bytes?
+        {
+            var found = Chunks(prefix: prefix, first: first)
+            return { () throws(V2KeysCorruption) -> Bytes? in
+                if found.count < count, let chunk = value(key(found.count)) {
+                    _ = found.append(chunk)
+                    return chunk
+                }
+                if found == self { return nil }
+                throw V2KeysCorruption(
+                    description: "the saved v2 keys have \(found.bytes) bytes of \(bytes), "
+                        + "or a wrong checksum")
+            }
+        }
+
         private func key(_ position: UInt32) -> Bytes {
             withUnsafeBytes(of: (first &+ position).bigEndian) { Bytes(prefix + $0) }
         }

@@ -5,6 +5,7 @@ import EtcdMVCC
 import EtcdProto
 import EtcdStateMachine
 import EtcdToolSupport
+import EtcdV2Store
 import RuntimeCore
 
 /// The numbers that clients would see. Those of `snapshot status` differ, as in etcd: they count
@@ -27,6 +28,6 @@ struct BackupContent {
         all.countOnly = true
         revision = store.reader.currentRevision
         v3Keys = Int64(try store.reader.range(all).count)
-        v2Keys = (try? SavedV2Keys.keys(in: backend))?.count ?? 0
+        v2Keys = (try? SavedV2Keys.currentStore(in: backend))?.nodeCount ?? 0
     }
 }

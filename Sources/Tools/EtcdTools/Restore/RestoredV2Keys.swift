@@ -58,7 +58,7 @@ struct RestoredV2Keys {
         // Below cluster version 3.6, the snapshot file has the store, and etcd has no other copy.
         let files = Snapshotter(fileSystem: PosixFileSystem(), directory: directory.snapshots)
         guard let snapshot = try? files.loadNewest(recordedIn: directory.wal).file,
-            let image = try? V2Image(saved: snapshot.data)
+            let image = try? V2Image(restOf: snapshot.data)
         else { return saved }
         return max(saved, V2Store(image).currentIndex)
     }
@@ -69,7 +69,22 @@ struct RestoredV2Keys {
         let backup = source.hasPrefix("file://") ? String(source.dropFirst(7)) : source
         let path = SnapshotSave.v2KeysPath(of: backup)
         guard (try? PosixFileSystem().info(path)) != nil else { return nil }
-        let json = try? JSONValue.parse(Bytes(PosixFileSystem().contents(of: path)))
-        return (path, json?["revision"]?.unsigned ?? 0)
+        return (path, (try? revision(ofKeyFile: path)) ?? 0)
+    }
+
+    /// Reads the file only up to its revision, because it may be as large as the store.
+    private static func revision(ofKeyFile path: String) throws -> UInt64? {
+        let next = try LongBytes(contentsOf: path, in: PosixFileSystem()).makeReader()
+        var json = JSONReader(.empty) { try? next() }
+        guard case .beginObject = try json.next() else { return nil }
+        while case .string(let name) = try json.next() {
+            guard name == Bytes("revision") else {
+                try json.skipValue()
+                continue
+            }
+            guard case .number(let digits) = try json.next() else { return nil }
+            return UInt64(digits.text)
+        }
+        return nil
     }
 }

@@ -118,23 +118,6 @@ struct LaggingFollowersTests {
         }
     }
 
-    @Test("a follower without v2 keys gets one snapshot for each fresh report, and failures count")
-    func lostV2Keys() {
-        let leader = LagBench()
-        leader.run(seconds: 2, speed: 20)
-        for (pause, snapshots) in [(0, 1), (5, 1), (15, 2)] {
-            leader.run(seconds: pause, speed: 20)
-            leader.bench.settle([.replaceV2Keys(of: 3)])
-            leader.run(seconds: 1, writes: 1)
-            #expect(leader.snapshotsWanted == snapshots)
-            if pause == 5 { continue }
-            leader.beginSnapshot()
-            leader.endSnapshot(succeeded: false)
-            leader.run(seconds: 1)
-            #expect(leader.bench.status.failedV2Snapshots.withLock { $0[3] } == snapshots)
-        }
-    }
-
     @Test("a follower that has caught up holds nothing")
     func catchesUp() {
         let leader = LagBench()

@@ -14,6 +14,7 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case crashInOldV2Save = "crashes while saving v2 keys, below version 3.6"
     case crashInV2Save = "crashes while saving v2 keys, from version 3.6 on"
     case lostV2Keys = "lost copies of the v2 keys"
+    case sentV2Keys = "transfers of the v2 keys"
     case tornWAL = "startups with a torn WAL"
     case readError = "failed reads"
     case writeError = "failed writes"

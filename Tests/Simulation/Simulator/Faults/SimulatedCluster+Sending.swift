@@ -14,8 +14,9 @@ extension SimulatedCluster {
         if message.kind == .vote, message.context == Bytes("CampaignEarly") {
             occurrences[.earlyElection] += 1
         }
-        let isSnapshot = message.kind == .snapshot
-        let database = isSnapshot ? takeDatabase(of: member, for: message.to) : nil
+        if message.carriesV2Keys { occurrences[.sentV2Keys] += 1 }
+        let isSnapshot = message.kind == .snapshot && !message.carriesV2Keys
+        let database = isSnapshot ? takeDatabase(of: member, for: message) : nil
         // A snapshot without its database is not sent.
         let isLost =
             plan.lossOneIn > 0 && random.oneIn(plan.lossOneIn) || isSnapshot && database == nil
@@ -35,7 +36,7 @@ extension SimulatedCluster {
             return
         }
         let size = bytes.count + (database?.count ?? 0)
-        if isSnapshot || message.kind == .append {
+        if message.kind == .snapshot || message.kind == .append {
             arrival = network.departure(of: size, from: member, to: target, at: arrival) ?? arrival
         }
         agenda.plan(
@@ -50,8 +51,8 @@ extension SimulatedCluster {
     }
 
     /// The image that the apply role has created for the follower.
-    private func takeDatabase(of member: SimulatedMember, for peer: MemberID) -> Bytes? {
-        member.process?.replica.databases.take(for: peer)?.image.map { Bytes($0) }
+    private func takeDatabase(of member: SimulatedMember, for message: Message) -> Bytes? {
+        member.process?.replica.databases.take(for: message)?.image.map { Bytes($0) }
     }
 
     /// Tells the sender of a snapshot about once a second how much has left, as the transport does.
