@@ -3,23 +3,21 @@ in memory from the WAL. `scripts/bench.sh catchup` has such cases at full size."
 
 import concurrent.futures
 import contextlib
-import os
 import pathlib
 import random
 import socket
 import threading
-import time
 
 import pytest
 
 import harness
 import little_memory
-from corruption import flip
 from leadership import make_leader
 from recovery import assert_recovered
 from relay import Relay
 from releases import agree
-from v3_client import Client, done
+from v2_stores import lengthen_raft_log, snapshots_sent
+from v3_client import Client
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd sends entries only from its memory")
 
@@ -56,18 +54,6 @@ def write(member, prefix, count, value_bytes):
             harness.eventually(lambda: client.call("Put", key=key, value=writes[key]).ok, 30, f"a put of {key}")
         list(pool.map(put, writes))
     return writes
-
-
-def lengthen_raft_log(member, megabytes):
-    """Adds entries that leave the database as it is, because their comparison fails."""
-    with Client(member.client) as client:
-        for _ in range(2 * megabytes):
-            done(client.call("Txn", compare=[{"key": "none", "target": "VERSION", "result": "EQUAL", "version": 1}],
-                             success=[{"request_put": {"key": "none", "value": bytes(500_000)}}]))
-
-
-def snapshots_sent(members):
-    return sum(member.log().count('"sending database snapshot"') for member in members)
 
 
 def snapshot_index(member):
@@ -129,38 +115,3 @@ def test_follower_returns(closing, request, case):
     follower.start()
     assert_recovered(cluster.members, writes)
     assert snapshots_sent(cluster.members) - earlier == 0
-
-
-def test_lost_v2_keys():
-    """A member whose copy of the v2 keys is unreadable gets a snapshot. Writes go on all the while, also while
-    another member is down."""
-    if not os.path.exists(harness.REFERENCE):
-        pytest.skip("needs etcd, whose defragmentation accepts a changed record")
-    with harness.Cluster(3, flags=SHORT_RAFT_LOG) as cluster:
-        leader, (lost, down) = cluster.leader(), cluster.followers()
-        harness.eventually(lambda: leader.cluster_version() >= "3.6", 20, "the cluster version")
-        for number in range(120):
-            assert leader.put(f"/{number}", "original").status == 201
-        harness.eventually(lambda: "saved snapshot to disk" in lost.log(), 20, "a snapshot")
-        lost.terminate()
-        flip(lost, "database", "original")
-        harness.run([os.path.dirname(harness.REFERENCE) + "/etcdctl", "defrag", "--data-dir", lost.data_dir],
-                    environment={"ETCDCTL_API": "3"}, check=True)
-        down.terminate()
-        lost.start()
-        harness.eventually(lambda: lost.get("/0").status == 500 and "no current copy" in lost.log(), 20, "the loss")
-        harness.eventually(lambda: leader.put("/x", "0").status in (200, 201), 20, "a quorum")
-        statuses = []
-
-        def has_copy():
-            statuses.append(leader.put("/x", "1").status)
-            return lost.get("/0").json().get("node", {}).get("value") == "original"
-        # Longer than the period in which the members check their copies.
-        end = time.monotonic() + 5
-        while time.monotonic() < end:
-            assert not has_copy()
-            time.sleep(0.02)
-        down.start()
-        harness.eventually(has_copy, 40, "a current copy")
-        assert set(statuses) == {200}
-        assert "it has no current copy of the v2 keys" in leader.log() and "read-only" not in leader.log()

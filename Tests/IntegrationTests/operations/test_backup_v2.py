@@ -17,10 +17,11 @@ import pytest
 
 import harness
 from backup_tools import ANY_AGE, US, archiving, await_archive, backing_up, listed, metric, put, restore
-from corruption import flip
 from harness import eventually
+from relay import Relay
 from tls_certs import CA
 from tls_member import SecureMember, tls_flags
+from v2_stores import MARK, lose_copy
 from v3_client import Client
 from v3_proxy import Proxy
 from v3_reference import ETCDCTL34
@@ -60,17 +61,25 @@ def assert_watcher_notices(member, seen):
 
 @pytest.mark.long
 def test_member_without_its_copy(reference, closing, tmp_path):
-    cluster = closing(harness.Cluster(3, flags=["--snapshot-count=50"])).start()
-    leader, (lost, down) = cluster.leader(), cluster.followers()
+    cluster, withholds = closing(harness.Cluster(3, flags=["--snapshot-count=50"])), threading.Event()
+
+    def without_values(part, _):
+        return None if withholds.is_set() and MARK.encode() in part else part
+    relays = [closing(Relay(harness.address_of(member.peer), without_values)) for member in cluster.members]
+    for member, relay in zip(cluster.members, relays):
+        member.flags += ["--listen-peer-urls", member.peer]
+        member.peer = relay.url
+    for member in cluster.members:
+        member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in cluster.members)
+    leader, (lost, down) = cluster.start().leader(), cluster.followers()
     eventually(lambda: leader.cluster_version() >= "3.6", 20, "the cluster version")
     for number in range(80):
-        leader.put(f"/{number}", "original")
+        leader.put(f"/{number}", MARK)
     eventually(lambda: "saved snapshot to disk" in lost.log() and lost.get("/79").status == 200, 20, "a snapshot")
-    lost.terminate()
-    flip(lost, "database", "original")
-    harness.run([ETCDCTL34, "defrag", "--data-dir", lost.data_dir], environment={"ETCDCTL_API": "3"}, check=True)
-    # Without the third member, the leader cannot send a copy.
+    lose_copy(lost)
     down.terminate()
+    # The relays break each transfer of the keys between members.
+    withholds.set()
     lost.flags = [*lost.flags, *backing_up(f"file://{tmp_path}/store")]
     lost.start()
     eventually(lambda: lost.get("/0").status == 500 and "ready to serve" in lost.current_log(), 20, "the loss")
@@ -93,6 +102,8 @@ def test_member_without_its_copy(reference, closing, tmp_path):
 
     # Its database is the last resort. A backup with the same content fails the drill.
     lost.terminate()
+    for relay in relays:
+        relay.close()
     content = Path(lost.data_dir, "member/snap/db").read_bytes()
     path.write_bytes(content + hashlib.sha256(content).digest())
     refused = restore(down, path, "--dry-run")

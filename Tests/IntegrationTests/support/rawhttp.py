@@ -120,8 +120,7 @@ class Wire:
         if method == "HEAD" or answer.status in (204, 304):
             return answer
         if (answer.header("Transfer-Encoding") or "").lower() == "chunked":
-            while data := self.chunk():
-                answer.body += data
+            answer.body = b"".join(iter(self.chunk, b""))
         elif answer.header("Content-Length") is not None:
             answer.body = self.take(int(answer.header("Content-Length")))
         else:

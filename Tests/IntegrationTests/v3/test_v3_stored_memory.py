@@ -2,12 +2,12 @@
 has the same steps at their real sizes, under limits that the kernel enforces."""
 
 import contextlib
-import threading
 
 import pytest
 
 import harness
 import little_memory
+from peak_memory import peak_memory
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does not read its memory limit")
@@ -18,22 +18,9 @@ ALL = {"key": "k/", "range_end": "k0"}
 @contextlib.contextmanager
 def at_most(member, mib):
     """Checks that the member never has more anonymous memory during a `with` block."""
-    samples, ended = [], threading.Event()
-
-    def sample():
-        while not ended.wait(0.005):
-            # The process may not exist yet.
-            with contextlib.suppress(OSError, KeyError, AttributeError):
-                samples.append(member.memory_kib("RssAnon") / 1024)
-
-    sampler = threading.Thread(target=sample)
-    sampler.start()
-    try:
+    with peak_memory(member, pause=0.005) as peak:
         yield
-    finally:
-        ended.set()
-        sampler.join()
-    assert max(samples) <= mib
+    assert 0 < peak.mebibytes <= mib
 
 
 def small_member(closing, *flags):
