@@ -6,6 +6,7 @@
 #        scripts/bench.sh cold                             a database larger than the memory
 #        scripts/bench.sh fleet                            30 000 clients, and their reconnect storms
 #        scripts/bench.sh overload [ROW]...                many clients or much data, on members with 512 MiB
+#        scripts/bench.sh life [3.4|3.7]...                the whole life of a full cluster, with 128 MiB
 #        scripts/bench.sh catchup [ROW]...                 a member catches up over a slow link
 #        scripts/bench.sh v2 [throughput|pauses|ROW]...    the v2 API, beside Debian's etcd 3.4
 #        scripts/bench.sh archive                          puts with an archive, and its replay
@@ -18,7 +19,7 @@ scripts/install.sh iproute2 libssl-dev openssl strace
 # The newest etcd available; without any of these, that of the Python environment.
 export ETCD_V3_REFERENCE=${ETCD_V3_REFERENCE:-${ETCD_REFERENCE_3_7:-${ETCD_REFERENCE_3_6:-}}}
 ETCD_SWIFT_BINARY=${ETCD_SWIFT_BINARY:-$(scripts/build.sh)}
-if [ -z "${LOAD_GENERATOR:-}" ] && [[ ! ${1:-} =~ ^(overload|catchup|v2)$ ]]; then
+if [ -z "${LOAD_GENERATOR:-}" ] && [[ ! ${1:-} =~ ^(overload|life|catchup|v2)$ ]]; then
     ETCD_SWIFT_BENCH=1 scripts/swift.sh build -c release --product load-generator >&2
     LOAD_GENERATOR=$PWD/.build/release/load-generator
 fi
@@ -27,6 +28,7 @@ venv=$(scripts/venv.sh)
 case ${1:-} in
 large | scale | sizes | space | hostile | store | cold | fleet | archive | chart) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" ;;
 cores | overload | catchup) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" "${@:2}" ;;
+life) BENCH_MEMORY_MIB=${BENCH_MEMORY_MIB:-128} exec "$venv/bin/python" Tests/Benchmarks/v3life.py "${@:2}" ;;
 v2)
     scripts/install.sh wrk
     exec "$venv/bin/python" Tests/Benchmarks/v2bench.py "${@:2}"

@@ -8,14 +8,13 @@ import pathlib
 import subprocess
 import sys
 import tempfile
-import threading
 import time
-import types
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "IntegrationTests/support"))
 
 import harness
 import v3_reference
+from peak_memory import peak_memory as peak_memory
 from v3_client import Client
 from v3_messages import METHODS, build
 
@@ -199,22 +198,3 @@ def restore(member, path):
         stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
     errors = member.process.communicate()[1]
     assert member.process.returncode == 0, errors
-
-
-@contextlib.contextmanager
-def peak_memory(member):
-    """Samples the memory of `member` during a `with` block, without pages of files, which the kernel
-    can drop. The result has `mebibytes`."""
-    peak, ended = types.SimpleNamespace(mebibytes=0), threading.Event()
-
-    def sample():
-        while not ended.wait(0.02):
-            # The process may not exist yet.
-            with contextlib.suppress(OSError, KeyError, AttributeError):
-                peak.mebibytes = max(peak.mebibytes, member.memory_kib("RssAnon") / 1024)
-
-    threading.Thread(target=sample, daemon=True).start()
-    try:
-        yield peak
-    finally:
-        ended.set()
