@@ -15,6 +15,8 @@ package enum Limits {
     package static let spanQueueMax = 2_048
     /// The most spans in one request to the collector of traces (OpenTelemetry's value).
     package static let spanBatchMax = 512
+    /// The most memory for spans, which has room for a full queue of the largest ones.
+    package static let spanBytesMax = 12 << 20
     /// The most bytes of a key in a span, so that long keys cannot fill the memory.
     package static let spanTextBytesMax = 1_024
     /// The most messages in the mailbox of a role. The roles' own messages are bounded by their
@@ -56,6 +58,18 @@ package enum Limits {
     /// The most bytes of entries that are combined into one WAL write. On a full disk this bounds
     /// the cost of a retry, and entries that still fit are written.
     package static let walGroupBytesMax = 8 << 20
+    /// However little memory there is, a message or a write may combine this many bytes.
+    package static let batchBytesMin = 256 << 10
+    /// The most bytes of applied entries that wait for their upload to the archive.
+    package static let archiveBufferBytesMax = 64 << 20
+    /// The most bytes of a backup that are read or written at a time.
+    package static let backupPartBytesMax = 8 << 20
+    /// The most memory for the times of revisions, which lasts for 28 hours of continuous writes.
+    package static let timelineBytesMax = 6_400_000
+    /// The most bytes of the spare output buffers of all event loops together.
+    package static let spareBufferBytesMax = 4 << 20
+    /// The most memory for all connections to the metrics ports.
+    package static let metricsBytesMax = 32 << 20
     /// The size of the longest valid WAL record. A greater length means that the length field is
     /// torn.
     package static let walRecordBytesMax = 256 << 20

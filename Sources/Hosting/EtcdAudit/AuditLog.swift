@@ -15,8 +15,8 @@ package final class AuditLog: AuditTrail {
     /// The interval after which the budget for anonymous requests is renewed, and their summary
     /// written.
     private static let intervalSeconds = 60
-    /// The budget for the records of anonymous requests in one interval. Beyond it, or while this
-    /// many bytes are unwritten, anonymous requests are only counted.
+    /// The budget for the records of anonymous requests in one interval. Beyond it, or while a
+    /// quarter of the backlog's room is used, anonymous requests are only counted.
     private static let anonymousBytesMax = 1 << 20
     private static let summaryHostsMax = 32
     /// A file that does not accept `chunkBytes` in this time counts as not writable.
@@ -27,6 +27,7 @@ package final class AuditLog: AuditTrail {
 
     private struct State {
         var descriptor: Int32
+        let backlogMax: Int
         /// Lines that are not written yet.
         var waiting: [UInt8] = []
         /// The size of `waiting` and of the lines that are being written.
@@ -51,7 +52,7 @@ package final class AuditLog: AuditTrail {
         var summarizedHosts: [String: Int] = [:]
         var summarizedTotal = 0
 
-        var hasRoom: Bool { backlog < Limits.auditBytesMax }
+        var hasRoom: Bool { backlog < backlogMax }
 
         mutating func append(_ line: AuditLine) {
             waiting += line.bytes
@@ -66,7 +67,9 @@ package final class AuditLog: AuditTrail {
         /// Returns true, and counts the anonymous request for the summary, if the budget has no
         /// room for its record. Otherwise returns false.
         mutating func summarizeIfOverBudget(_ record: AuditRecord) -> Bool {
-            guard max(anonymousBytes, backlog) >= AuditLog.anonymousBytesMax else { return false }
+            if anonymousBytes < AuditLog.anonymousBytesMax, backlog < backlogMax / 4 {
+                return false
+            }
             summarized += 1
             summarizedTotal += 1
             let host = record.remoteAddress.withoutPort
@@ -98,14 +101,15 @@ package final class AuditLog: AuditTrail {
     /// Opens the file for appending; creates it if it is missing.
     package init(
         _ settings: ServerConfig.AuditSettings, clock: any Clock,
-        background: any BackgroundPool, logger: Logger
+        background: any BackgroundPool, logger: Logger, memory: MemoryShares = .unlimited
     ) throws(FileError) {
         path = settings.path
         events = settings.events
         self.clock = clock
         self.background = background
         self.logger = logger
-        state = Locked(State(descriptor: try FileDescriptors.openForAppending(settings.path)))
+        let descriptor = try FileDescriptors.openForAppending(settings.path)
+        state = Locked(State(descriptor: descriptor, backlogMax: memory.auditBytes))
     }
 
     deinit { state.withLock { _ = close($0.descriptor) } }

@@ -21,7 +21,7 @@ package final class QueuedLog: LogDestination {
         var isBehind = false
     }
 
-    private static let bytesMax = 1 << 20
+    private static let bytesMax = MemoryShares.unlimited.logQueueBytes
     private static let fileWriteTimeout = DispatchTimeInterval.milliseconds(100)
     private static let flushTimeout = DispatchTimeInterval.seconds(2)
     /// Counts the unwritten lines of all queues, so that `flush` can wait for them.

@@ -6,6 +6,7 @@ package import EtcdNet
 package import Logging
 import NIOCore
 package import RuntimeCore
+import RuntimePosix
 
 /// The listeners of one kind (client, peer or metrics).
 package struct Listeners: Sendable {
@@ -16,7 +17,7 @@ package struct Listeners: Sendable {
         /// Room for one message of the maximum size, plus ordinary traffic. It is apart from the
         /// clients' budget, and does not limit peers that have shown a trusted certificate.
         case peers
-        /// 32 MiB apart from the clients' budget, so that no load of clients stops health checks.
+        /// A share apart from the clients' budget, so that no load of clients stops health checks.
         case metrics
 
         /// Connections are closed at twice the limit of a budget.
@@ -24,7 +25,9 @@ package struct Listeners: Sendable {
             switch self {
             case .clients(let budget): budget
             case .peers: MemoryBudget(limit: (Limits.peerMessageBytesMax + 64 << 20) / 2)
-            case .metrics: MemoryBudget(limit: 16 << 20)
+            case .metrics:
+                MemoryBudget(
+                    limit: max(Limits.batchBytesMin, AvailableMemory.shares().metricsBytes / 2))
             }
         }
     }

@@ -23,7 +23,7 @@ struct BackupDirectory: BackupStore {
     }()
 
     let path: String
-    private let limits: StoreLimits
+    let limits: StoreLimits
     var url: String { "file://\(path)" }
 
     init(_ path: String, limits: StoreLimits = StoreLimits()) {
@@ -104,7 +104,7 @@ struct BackupDirectory: BackupStore {
                 if BackupName(name) != nil || SegmentName(name) != nil {
                     try await requireSpace(size - offset)
                 }
-                let bytes = try await part(offset, min(BackupTransfer.partBytes, size - offset))
+                let bytes = try await part(offset, min(limits.partBytes, size - offset))
                 let start = offset
                 try await blocking { files in
                     let file = try files.open(incomplete, .readWrite, permissions: 0o600)

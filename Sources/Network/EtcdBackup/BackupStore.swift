@@ -2,11 +2,13 @@
 
 package import EtcdBackupPolicy
 package import EtcdConfig
+package import RuntimeCore
 
 /// A place that holds backup files, named by a URL. Each method may be called from any task.
 package protocol BackupStore: Sendable {
     /// The URL of the store, such as `s3://bucket/prefix`.
     var url: String { get }
+    var limits: StoreLimits { get }
 
     /// Tests access to the store, and throws if it cannot accept backups. Leaves no file in it.
     func probe() async throws(BackupError)
@@ -23,7 +25,7 @@ package protocol BackupStore: Sendable {
     /// Writes a file atomically, and replaces any file of the same name.
     ///
     /// - Parameter part: returns `count` bytes of the content at `offset`. Called in order, once
-    ///   for each part. Offsets are multiples of `BackupTransfer.partBytes`.
+    ///   for each part. A part has at most `limits.partBytes`.
     func write(
         _ name: String, size: Int, part: (_ offset: Int, _ count: Int) async throws -> [UInt8]
     ) async throws(BackupError)
@@ -41,7 +43,7 @@ package protocol BackupStore: Sendable {
     func space() async -> BackupSpace?
 }
 
-/// How much time and space the user of a store can give it. The defaults suit a tool.
+/// How much time, space and memory the user of a store can give it. The defaults suit a tool.
 package struct StoreLimits: Sendable {
     /// The timeouts of a member. They are short, because a backup pins the database, and because
     /// the member tries again by itself.
@@ -55,7 +57,18 @@ package struct StoreLimits: Sendable {
     /// Returns the space in a directory, if some of it must stay free. It may block.
     package var space: @Sendable (_ path: String) -> BackupSpace? = { _ in nil }
 
+    /// How much of a file is read or written at a time; a whole number of MiB.
+    private(set) var partBytes = BackupTransfer.partBytes
+
     package init() {}
+
+    /// The size of the steps in which a part is produced. It is a multiple of age's chunks.
+    var stepBytes: Int { partBytes / 16 }
+
+    /// Lowers the size of parts to the share for backups. Reading a backup holds up to four parts.
+    package mutating func fit(into memory: MemoryShares) {
+        partBytes = max(1, (memory.backupBytes / 4) >> 20) << 20
+    }
 }
 
 extension BackupStore {
@@ -70,7 +83,7 @@ extension BackupStore {
 
     /// Writes a short text as a file.
     package func write(_ name: String, text: String) async throws(BackupError) {
-        try await write(name, size: text.utf8.count) { _, _ in Array(text.utf8) }
+        try await write(name, size: text.utf8.count) { Array(text.utf8.dropFirst($0).prefix($1)) }
     }
 
     /// Returns all files that members have written: backups, their digests, and reports.

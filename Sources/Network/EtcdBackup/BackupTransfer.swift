@@ -34,9 +34,8 @@ package struct BackupImage: Sendable {
 /// A member cannot read the digest in an encrypted backup. So the digest of the whole encrypted
 /// file is in a second file, `NAME.sha256`, in the format of `sha256sum`.
 package enum BackupTransfer {
-    /// The size of one part of an upload. S3 requires at least 5 MiB, and accepts up to 10 000
-    /// parts.
-    static let partBytes = 8 << 20
+    /// The size of the parts in which files are transferred, if there is enough memory.
+    static let partBytes = Limits.backupPartBytesMax
     static let digestBytes = 32
     static let sectorBytes = 512
 
@@ -49,7 +48,7 @@ package enum BackupTransfer {
 /// Produces the bytes of a backup file from a database, once and in order.
 struct BackupEncoder {
     /// How much of the database is read at a time. It is a multiple of age's chunks.
-    private static let stepBytes = 1 << 20
+    private let stepBytes: Int
 
     private let image: BackupImage
     private let age: AgeFile?
@@ -60,7 +59,8 @@ struct BackupEncoder {
     private var ciphertextHash = SHA256()
 
     /// - Parameter recipients: empty for a backup without encryption.
-    init(_ image: BackupImage, recipients: [AgeKey]) throws {
+    init(_ image: BackupImage, recipients: [AgeKey], limits: StoreLimits = StoreLimits()) throws {
+        stepBytes = limits.stepBytes
         self.image = image
         let bytes = image.size + BackupTransfer.digestBytes
         age = recipients.isEmpty ? nil : try AgeFile(plaintextBytes: bytes, recipients: recipients)
@@ -75,15 +75,15 @@ struct BackupEncoder {
     /// Returns the next `count` bytes, which the file must have.
     mutating func next(_ count: Int) async throws -> [UInt8] {
         var part = pending
-        part.reserveCapacity(count + 2 * Self.stepBytes)
+        part.reserveCapacity(count + 2 * stepBytes)
         var resumeAt = ContinuousClock.now
         while part.count < count {
             let began = ContinuousClock.now
-            let step = min(Self.stepBytes, image.size - offset)
+            let step = min(stepBytes, image.size - offset)
             var bytes = step > 0 ? try await image.read(offset, step) : []
             databaseHash.update(data: bytes)
             // A database has whole sectors, so a short step has room for the whole digest.
-            if step < Self.stepBytes { bytes += Array(databaseHash.finalize()) }
+            if step < stepBytes { bytes += Array(databaseHash.finalize()) }
             resumeAt += began.duration(to: .now) * 2
             if let age { try age.seal(bytes, at: offset, into: &part) } else { part += bytes }
             offset += step
@@ -107,7 +107,7 @@ extension BackupStore {
         _ image: BackupImage, as name: BackupName, recipients: [AgeKey],
         progress: (_ step: String, _ bytes: Int) -> Void = { _, _ in }
     ) async throws -> StoredFile {
-        var encoder = try BackupEncoder(image, recipients: recipients)
+        var encoder = try BackupEncoder(image, recipients: recipients, limits: limits)
         precondition(name.isEncrypted != recipients.isEmpty, "the name must show the encryption")
         let file = StoredFile(name: name.description, size: encoder.size)
         var hasWritten = false
@@ -174,7 +174,7 @@ extension BackupStore {
         receive: (_ offset: Int, _ bytes: [UInt8]) throws -> Void
     ) async throws(BackupError) -> [UInt8] {
         try await naming(file) {
-            let start = try await read(file, 0..<min(file.size, BackupTransfer.partBytes))
+            let start = try await read(file, 0..<min(file.size, limits.partBytes))
             let age =
                 file.isEncrypted || BackupTransfer.isEncrypted(start)
                 ? try AgeFile(start: start, size: file.size, identities: identities) : nil
@@ -210,9 +210,8 @@ extension BackupStore {
     }
 
     func parts(of size: Int) -> some Sequence<Range<Int>> {
-        stride(from: 0, to: size, by: BackupTransfer.partBytes).lazy.map {
-            $0..<$0 + min(BackupTransfer.partBytes, size - $0)
-        }
+        let bytes = limits.partBytes
+        return stride(from: 0, to: size, by: bytes).lazy.map { $0..<$0 + min(bytes, size - $0) }
     }
 
     /// Returns exactly these bytes of a file.

@@ -107,7 +107,8 @@ struct Core: ~Copyable {
         tracker = ProgressTracker(
             configuration: confState.normalised, next: log.lastIndex.next,
             window: Inflights(
-                capacity: settings.maxInflightMessages, bytesMax: settings.maxInflightBytes))
+                capacity: settings.maxInflightMessages, bytesMax: settings.maxInflightBytes),
+            sharedWindow: (settings.maxTotalInflightBytes, settings.maxMessageBytes))
         self.log = log
         drawElectionTimeout()
     }

@@ -12,7 +12,7 @@ struct Inflights: Sendable {
     private(set) var count = 0
     private var bytes = 0
     private let capacity: Int
-    private let bytesMax: Int
+    fileprivate var bytesMax: Int
 
     init(capacity: Int, bytesMax: Int) {
         self.capacity = capacity
@@ -228,6 +228,9 @@ struct Progress: Sendable {
         flowPaused = !takesEntries
     }
 
+    /// Changes the size of the window. The appends in flight stay, even if they exceed it.
+    fileprivate mutating func limitWindow(toBytes bytes: Int) { inflights.bytesMax = bytes }
+
     /// Lets the next probe carry entries again.
     mutating func repeatEntries() { hasProbed = false }
 
@@ -270,8 +273,14 @@ struct ProgressTracker: Sendable {
     private var votes: [(id: MemberID, granted: Bool)] = []
     /// The empty window with which each member begins.
     private let window: Inflights
+    /// The size of the windows of all followers together, and the smallest part of it.
+    private let sharedWindow: (bytes: Int, partMin: Int)
 
-    init(configuration: ConfState, next: LogIndex, window: Inflights) {
+    init(
+        configuration: ConfState, next: LogIndex, window: Inflights,
+        sharedWindow: (bytes: Int, partMin: Int)
+    ) {
+        self.sharedWindow = sharedWindow
         self.configuration = ConfState()
         self.window = window
         adopt(configuration, next: next)
@@ -291,7 +300,9 @@ struct ProgressTracker: Sendable {
             progress.recentActive = true
             members.insert(progress, at: members.firstIndex { $0.id > id } ?? members.endIndex)
         }
+        let part = max(sharedWindow.bytes / max(1, members.count - 1), sharedWindow.partMin)
         for position in members.indices {
+            members[position].limitWindow(toBytes: min(window.bytesMax, part))
             members[position].isLearner = configuration.learners.contains(members[position].id)
         }
     }

@@ -20,6 +20,8 @@ package struct RaftConfiguration: Sendable {
     /// The size of the entries in flight to one follower at which no more are sent; positive. They
     /// stay in memory while that follower does not read, even after a compaction of the log.
     package var maxInflightBytes = Int.max
+    /// The same for all followers together. Each has an equal part, but at least one append.
+    package var maxTotalInflightBytes = Int.max
     /// The size limit for `Ready.committed`. Further entries come with the next `Ready`.
     package var maxCommittedBytesPerReady: Int
     /// The size limit for the payload of uncommitted entries. Beyond it, the leader rejects

@@ -99,6 +99,7 @@ package final class AuthStore: Sendable {
     private let publishedRevision = Atomic<UInt64>(0)
     let bcryptCost: Int
     private let cachedBytesMax: Int
+    private let tokenBytesMax: Int
     package let tokens: TokenKind
 
     package init(
@@ -106,6 +107,7 @@ package final class AuthStore: Sendable {
         memory: MemoryShares = .unlimited
     ) {
         cachedBytesMax = memory.permissionCacheBytes
+        tokenBytesMax = memory.tokenBytes
         self.bcryptCost = bcryptCost
         self.tokens = tokens
     }
@@ -322,7 +324,8 @@ package final class AuthStore: Sendable {
             }
             guard case .simple(let seconds) = tokens else { return "" }
             let token = "\(request.simpleToken).\(index)"
-            state.tokens.assign(token, to: name, now: now, milliseconds: seconds &* 1_000)
+            state.tokens.assign(
+                token, to: name, now: now, milliseconds: seconds &* 1_000, bytesMax: tokenBytesMax)
             return token
         }
     }

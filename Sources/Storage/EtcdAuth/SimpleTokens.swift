@@ -18,15 +18,17 @@ struct SimpleTokens: Sendable {
             self.expires = Atomic(expires.nanoseconds)
         }
 
-        func isValid(at now: Instant) -> Bool {
-            expires.load(ordering: .sequentiallyConsistent) > now.nanoseconds
-        }
+        var end: UInt64 { expires.load(ordering: .sequentiallyConsistent) }
+
+        func isValid(at now: Instant) -> Bool { end > now.nanoseconds }
         func extend(to end: Instant) {
             expires.max(end.nanoseconds, ordering: .sequentiallyConsistent)
         }
     }
 
     private static let firstSweep = 1_024
+    /// About the memory of one token: its text, its holder, its user's name, and its slot.
+    static let tokenBytes = 256
 
     private var holders: [String: Holder] = [:]
     /// The number of tokens at which the expired ones are next removed. It is then set to twice the
@@ -57,15 +59,37 @@ struct SimpleTokens: Sendable {
         return UInt64(String(decoding: parts[1], as: UTF8.self))
     }
 
+    /// - Parameter bytesMax: the memory for all tokens. Beyond half of it, a sweep also discards
+    ///   valid ones, whose clients then authenticate again.
     mutating func assign(
-        _ token: String, to user: Bytes, now: Instant, milliseconds: UInt64
+        _ token: String, to user: Bytes, now: Instant, milliseconds: UInt64, bytesMax: Int
     ) {
         if holders.count >= nextSweep {
             holders = holders.filter { $0.value.isValid(at: now) }
+            trim(to: max(Self.firstSweep, bytesMax / Self.tokenBytes) / 2)
             nextSweep = max(SimpleTokens.firstSweep, 2 * holders.count)
         }
         holders[token] = Holder(
             user: user, expires: now.advanced(byMilliseconds: milliseconds))
+    }
+
+    /// Discards the least recently used tokens of the users that have the most, so that a client
+    /// that authenticates for each request harms no other user. Each user keeps at least one.
+    private mutating func trim(to count: Int) {
+        if holders.count <= count { return }
+        var tokens: [Bytes: [(end: UInt64, text: String)]] = [:]
+        for (text, holder) in holders {
+            tokens[holder.user, default: []].append((holder.end, text))
+        }
+        var (room, users) = (count, tokens.count)
+        // A user leaves to the others what it does not need of its equal part.
+        for var own in tokens.values.sorted(by: { $0.count < $1.count }) {
+            let kept = min(own.count, max(1, room / users))
+            own.sort { $0.end > $1.end }
+            for token in own[kept...] { holders[token.text] = nil }
+            room -= kept
+            users -= 1
+        }
     }
 
     /// Returns the user of a valid token, and extends the token's lifetime. Several threads may

@@ -61,7 +61,7 @@ extension Bytes {
 struct FrameEncoder {
     /// Buffers up to this size are reused, so that one huge batch does not keep its memory
     /// indefinitely.
-    private static let keptBytesMax = 4 << 20
+    var keptBytesMax = 4 << 20
 
     private(set) var bytes: [UInt8] = []
     /// The running checksum after the last record. The checksum of each record continues that of
@@ -72,7 +72,7 @@ struct FrameEncoder {
     private var scratch: [UInt8] = []
 
     mutating func begin(checksum: UInt32) {
-        bytes.removeAll(keepingCapacity: bytes.capacity <= FrameEncoder.keptBytesMax)
+        bytes.removeAll(keepingCapacity: bytes.capacity <= keptBytesMax)
         self.checksum = checksum
         largestRecord = 0
     }
@@ -116,5 +116,12 @@ struct FrameEncoder {
             $0.storeBytes(of: word, toByteOffset: start, as: UInt64.self)
         }
         largestRecord = max(largestRecord, size)
+    }
+}
+
+extension WAL {
+    /// Lowers the capacity of the largest buffer that is kept from one write to the next.
+    package func limitKeptBuffer(toBytes bytes: Int) {
+        encoder.keptBytesMax = min(encoder.keptBytesMax, bytes)
     }
 }

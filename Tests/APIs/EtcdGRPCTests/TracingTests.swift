@@ -142,6 +142,19 @@ struct TracingTests {
         #expect(try spans(rate: 1_000_000, traceparent: "invalid") == 1)
     }
 
+    @Test("Large spans stay within their share, and are sent before it is full")
+    func share() async {
+        let memory = MemoryShares(memoryBytes: 128 << 20)
+        let tracer = Tracer(samplesPerMillion: 0, clock: ManualClock(), memory: memory)
+        for _ in 1...2 {
+            for _ in 0..<500 { tracer.add([UInt8](repeating: 7, count: 2_000)) }
+            let batch = tracer.batch()
+            #expect((memory.spanBytes / 4...memory.spanBytes / 2).contains(2_000 * batch.count))
+            for await _ in tracer.wakeUps { break }
+            tracer.remove(batch, isSent: true)
+        }
+    }
+
     @Test("Spans beyond the bound of the queue are dropped and counted")
     func fullQueue() {
         let tracer = Tracer(samplesPerMillion: 0, clock: ManualClock())

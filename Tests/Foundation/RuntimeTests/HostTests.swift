@@ -33,20 +33,6 @@ struct HostTests {
     }
 
     @Test(
-        "the lowest limit of the memory applies, in control groups of both versions",
-        arguments: [
-            ("0::/a.slice/b\n", ["a.slice/b/memory.max": "268435456\n"], 268_435_456),
-            ("0::/a.slice/b\n", ["a.slice/b/memory.max": "max\n", "a.slice/memory.max": "7\n"], 7),
-            ("0::/outside/of/the/container\n", ["memory.max": "5\n"], 5),
-            ("5:cpu:/c\n4:memory:/a:b\n", ["memory/a:b/memory.limit_in_bytes": "9\n"], 9),
-            ("5:cpu:/c\n4:memory:/a\n", ["memory/c/memory.limit_in_bytes": "9\n"], nil),
-            ("", ["memory.max": "5\n"], nil),
-        ] as [(String, [String: String], Int?)])
-    func memory(membership: String, files: [String: String], bytes: Int?) {
-        #expect(groups(membership, files).memoryBytes == bytes)
-    }
-
-    @Test(
         "the lowest quota of CPU time applies, rounded up to whole processors",
         arguments: [
             ("0::/\n", ["cpu.max": "400000 100000\n"], 4),

@@ -108,6 +108,21 @@ struct AuditLogTests {
         #expect(lines.last?.hasSuffix("\"lost\":\(201 - lines.count)}") == true)
     }
 
+    @Test("writes stop when the waiting records fill their share of the memory")
+    func share() throws {
+        let (place, pool, memory) = (LogPlace(), ManualPool(), MemoryShares(memoryBytes: 128 << 20))
+        let log = try AuditLog(
+            ServerConfig.AuditSettings(path: place.path, events: .writes), clock: SystemClock(),
+            background: pool, logger: .silent, memory: memory)
+        let size = AuditLine(large, at: WallTime(unixNanoseconds: 0)).bytes.count
+        var bytes = 0
+        while bytes < Limits.auditBytesMax, log.admits(large) {
+            log.note(large)
+            bytes += size
+        }
+        #expect((memory.auditBytes..<memory.auditBytes + size).contains(bytes))
+    }
+
     @Test("a slow disk stops writes and keeps their records; a stalled one does not stop them")
     func slowDisk() throws {
         let (place, pool) = (LogPlace(), ManualPool())

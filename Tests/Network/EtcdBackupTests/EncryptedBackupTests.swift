@@ -106,6 +106,23 @@ enum TestKeys {
         }
     }
 
+    @Test("With little memory, the parts are small", arguments: [[], [0]], [-512, 0, 512])
+    func smallParts(keys: [Int], excess: Int) async throws {
+        let memory = MemoryShares(memoryBytes: 128 << 20)
+        var limits = StoreLimits()
+        limits.fit(into: memory)
+        let database = content(2 << 20 + excess)
+        let name = "etcd-20260101T000000Z-1-1-1-1-1.db" + (keys.isEmpty ? "" : ".age")
+        var (previous, largest) = (0, 0)
+        let file = try await BackupDirectory(place.path, limits: limits).save(
+            BackupImage(
+                size: database.count, read: { Array(database[$0..<$0 + $1]) }, check: { [] }),
+            as: try #require(BackupName(name)), recipients: TestKeys.recipients(keys)
+        ) { _, bytes in largest = max(largest, bytes - exchange(&previous, with: bytes)) }
+        #expect(4 * largest <= memory.backupBytes)
+        #expect(try await Data(read(file, TestKeys.identity(0))) == Data(database))
+    }
+
     @Test("Every modification is detected, with and without the key")
     func changes() async throws {
         let name = try await save(content(AgeFile.chunkBytes)).name

@@ -1,5 +1,6 @@
 //  Signatures of S3 requests.
 
+import NIOCore
 import RuntimeCore
 import TestSupport
 import Testing
@@ -58,7 +59,7 @@ import Testing
             headers: [
                 "Date": "Fri, 24 May 2013 00:00:00 GMT",
                 "x-amz-storage-class": "REDUCED_REDUNDANCY",
-            ], body: Array("Welcome to Amazon S3.".utf8))
+            ], body: ByteBuffer(string: "Welcome to Amazon S3."))
         #expect(
             signature(of: request)
                 == "98ad721746da40c64f1a55b78f14c238d841ea1380cd77a1b5971af0ece108bd")
@@ -68,7 +69,7 @@ import Testing
     func part() {
         let request = S3Request(
             method: "PUT", path: "/b/back ups/ü+etcd.db",
-            query: ["partNumber": "2", "uploadId": "a b/+=~"], body: Array("part".utf8))
+            query: ["partNumber": "2", "uploadId": "a b/+=~"], body: ByteBuffer(string: "part"))
         #expect(
             request.target
                 == "/b/back%20ups/%C3%BC%2Betcd.db?partNumber=2&uploadId=a%20b%2F%2B%3D~")

@@ -26,6 +26,29 @@ struct TimelineTests {
         try timeline.save()
     }
 
+    @Test("a member with less memory keeps the newest times that fit, also in the file")
+    func share() throws {
+        let (large, count) = (Timeline(path: "/times", in: disk), Int64(20_000))
+        for second in 1..<count {
+            let time = second * 1_000_000_000
+            large.observe(
+                second,
+                at: ClockReading(
+                    monotonic: Instant(nanoseconds: UInt64(time)),
+                    wall: WallTime(unixNanoseconds: time)))
+        }
+        try large.save()
+        #expect(try Timeline(path: "/times", in: disk).revision(at: 1_000) == 1)
+        let memory = MemoryShares(memoryBytes: 32 << 20)
+        try observe(Timeline(path: "/times", in: disk, memory: memory), count, second: count)
+        let kept = try disk.contents(of: "/times").count / 24
+        #expect((memory.timelineBytes / 4 * 3...memory.timelineBytes).contains(kept * 16))
+        let small = Timeline(path: "/times", in: disk, memory: memory)
+        let oldest = count - Int64(kept) + 1
+        for second in oldest...count { #expect(try small.revision(at: second * 1_000) == second) }
+        #expect(throws: Timeline.Unknown.self) { try small.revision(at: (oldest - 1) * 1_000) }
+    }
+
     @Test("a deleted file is not created again, because its directory may be being deleted")
     func deleted() throws {
         let timeline = open()

@@ -10,8 +10,9 @@ package import RuntimeCore
 package final class Tracer: Sendable {
     private let sampler: TraceSampler
     private let clock: any Clock
-    /// Encoded spans, at most `Limits.spanQueueMax`.
-    private let ended = Locked<[[UInt8]]>([])
+    /// Encoded spans, at most `Limits.spanQueueMax`, and their memory, at most `bytesMax`.
+    private let ended = Locked<(spans: [[UInt8]], bytes: Int)>(([], 0))
+    private let bytesMax: Int
     private let sent = Counter()
     private let dropped = Counter()
     /// Yields when there are enough spans for a batch.
@@ -20,7 +21,9 @@ package final class Tracer: Sendable {
 
     /// - Parameter rate: how many calls per million are sampled. It applies only to calls without a
     ///   trace context from the client.
-    package init(samplesPerMillion rate: Int, clock: any Clock) {
+    package init(samplesPerMillion rate: Int, clock: any Clock, memory: MemoryShares = .unlimited) {
+        // The request to the collector copies the spans.
+        bytesMax = memory.spanBytes / 2
         sampler = TraceSampler(perMillion: rate)
         self.clock = clock
         (wakeUps, wakeUp) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
@@ -68,13 +71,18 @@ package final class Tracer: Sendable {
 
     /// Queues an ended span, or drops it if the queue is full.
     func add(_ span: [UInt8]) {
-        let count = ended.withLock { spans in
-            guard spans.count < Limits.spanQueueMax else { return 0 }
-            spans.append(span)
-            return spans.count
+        let fillsBatch = ended.withLock { ended -> Bool? in
+            let before = ended.bytes
+            guard ended.spans.count < Limits.spanQueueMax, before + span.capacity <= bytesMax else {
+                return nil
+            }
+            ended.spans.append(span)
+            ended.bytes += span.capacity
+            return ended.spans.count == Limits.spanBatchMax
+                || before < bytesMax / 4 && ended.bytes >= bytesMax / 4
         }
-        if count == 0 { dropped.add() }
-        if count == Limits.spanBatchMax { wakeUp.yield() }
+        if fillsBatch == nil { dropped.add() }
+        if fillsBatch == true { wakeUp.yield() }
     }
 
     // MARK: Batches
@@ -84,14 +92,17 @@ package final class Tracer: Sendable {
 
     /// The oldest spans; empty if there are none.
     package func batch() -> [[UInt8]] {
-        ended.withLock { Array($0.prefix(Limits.spanBatchMax)) }
+        ended.withLock { Array($0.spans.prefix(Limits.spanBatchMax)) }
     }
 
     /// Removes the spans of a batch.
     ///
     /// - Parameter isSent: whether the collector has accepted them.
     package func remove(_ batch: [[UInt8]], isSent: Bool) {
-        ended.withLock { $0.removeFirst(batch.count) }
+        ended.withLock { ended in
+            ended.bytes -= ended.spans.prefix(batch.count).reduce(0) { $0 + $1.capacity }
+            ended.spans.removeFirst(batch.count)
+        }
         (isSent ? sent : dropped).add(UInt64(batch.count))
     }
 

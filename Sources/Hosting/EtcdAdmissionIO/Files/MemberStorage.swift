@@ -204,9 +204,22 @@ extension ReplicaConfiguration {
             snapshotDirectory: DataDirectory(config).snapshots, serverVersion: release)
         servesV2 = config.enableV2
         isV2Open = config.isV2Open
-        memory = AvailableMemory.shares()
+        memory = config.memoryShares
         leaderPriority = config.leaderPriority
         changesLeaderProactively = config.changesLeaderProactively
+    }
+}
+
+extension ServerConfig {
+    /// The shares of this process's memory, with those of the features that are on.
+    fileprivate var memoryShares: MemoryShares {
+        var features: MemoryShares.Features = []
+        if backup != nil { features.insert(.backups) }
+        if backup?.archiveNanoseconds != nil { features.insert(.archive) }
+        if audit != nil { features.insert(.audit) }
+        if tracing != nil { features.insert(.tracing) }
+        if !listenMetricsURLs.isEmpty { features.insert(.metricsPorts) }
+        return AvailableMemory.shares(with: features)
     }
 }
 
@@ -234,7 +247,7 @@ extension V3State.Settings {
             watchProgressMilliseconds: config.watchProgressMilliseconds,
             commitMilliseconds: config.commitMilliseconds,
             commitOperations: config.commitOperations, bcryptCost: config.bcryptCost,
-            memory: AvailableMemory.shares(),
+            memory: config.memoryShares,
             tokens: tokens, serverVersion: release)
         scrubMilliseconds = config.scrubMilliseconds
     }

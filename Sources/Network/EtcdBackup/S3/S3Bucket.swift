@@ -22,6 +22,9 @@ final class S3Bucket: BackupStore {
     /// The time for a request to a service for credentials.
     private static let credentialsSeconds: Int64 = 10
     private static let attemptsMax = 4
+    /// S3's limits for a multipart upload.
+    private static let uploadPartBytesMin = 5 << 20
+    private static let uploadPartsMax = 10_000
     /// The error codes that are retried although their status is 400 or 409.
     private static let transientCodes: Set = [
         "RequestTimeout", "RequestTimeoutException", "PriorRequestNotComplete", "BadDigest",
@@ -35,7 +38,7 @@ final class S3Bucket: BackupStore {
     private let address: Locked<S3Address>
     private let credentials: S3CredentialChain
     private let exchange: Exchange
-    private let limits: StoreLimits
+    let limits: StoreLimits
 
     init(
         _ bucket: String, prefix: String, _ settings: S3Settings, environment: [String: String],
@@ -141,14 +144,32 @@ final class S3Bucket: BackupStore {
         _ name: String, size: Int, part: (_ offset: Int, _ count: Int) async throws -> [UInt8]
     ) async throws(BackupError) {
         do {
-            if size <= BackupTransfer.partBytes {
-                let body = try await part(0, size)
+            if size <= uploadPartBytes(of: size) {
+                var body = ByteBuffer()
+                try await fill(&body, with: 0..<size, from: part)
                 try await send(S3Request(method: "PUT", path: path(name), body: body))
             } else {
                 try await writeParts(name, size: size, part: part)
             }
         } catch {
             throw BackupError("\(url)/\(name)", error)
+        }
+    }
+
+    /// Returns the size of the parts in which a file is uploaded.
+    private func uploadPartBytes(of size: Int) -> Int {
+        max(limits.partBytes, Self.uploadPartBytesMin, size / Self.uploadPartsMax + 1)
+    }
+
+    /// Replaces the content of `body`. It does so in steps, so that there is no second copy.
+    private func fill(
+        _ body: inout ByteBuffer, with range: Range<Int>,
+        from part: (_ offset: Int, _ count: Int) async throws -> [UInt8]
+    ) async throws {
+        body.clear(minimumCapacity: range.count)
+        for offset in stride(from: range.lowerBound, to: range.upperBound, by: limits.stepBytes) {
+            body.writeBytes(
+                try await part(offset, min(limits.stepBytes, range.upperBound - offset)))
         }
     }
 
@@ -163,11 +184,11 @@ final class S3Bucket: BackupStore {
         }
         do {
             var list = ""
-            for (index, offset) in stride(from: 0, to: size, by: BackupTransfer.partBytes)
-                .enumerated()
-            {
+            var body = ByteBuffer()
+            let partBytes = uploadPartBytes(of: size)
+            for (index, offset) in stride(from: 0, to: size, by: partBytes).enumerated() {
                 let number = index + 1
-                let body = try await part(offset, min(BackupTransfer.partBytes, size - offset))
+                try await fill(&body, with: offset..<min(offset + partBytes, size), from: part)
                 let response = try await send(
                     S3Request(
                         method: "PUT", path: path,
@@ -175,11 +196,11 @@ final class S3Bucket: BackupStore {
                 let tag = response.headers.first(name: "ETag") ?? ""
                 list += "<Part><PartNumber>\(number)</PartNumber><ETag>\(tag)</ETag></Part>"
             }
-            let body = "<CompleteMultipartUpload>\(list)</CompleteMultipartUpload>"
+            let text = "<CompleteMultipartUpload>\(list)</CompleteMultipartUpload>"
             try await send(
                 S3Request(
                     method: "POST", path: path, query: ["uploadId": upload],
-                    body: Array(body.utf8)), stallSeconds: [Self.joinSeconds])
+                    body: ByteBuffer(string: text)), stallSeconds: [Self.joinSeconds])
         } catch {
             // Abort the upload, or the store would keep its parts indefinitely.
             _ = try? await send(
@@ -284,7 +305,7 @@ final class S3Bucket: BackupStore {
         return HTTPClientRequest(
             method: request.method, origin: address.origin, target: request.target,
             headers: HTTPHeaders(headers.map { ($0.key, $0.value) }),
-            body: ByteBuffer(bytes: request.body))
+            body: request.body)
     }
 }
 

@@ -2,6 +2,7 @@
 
 import Crypto
 import FoundationEssentials
+import NIOCore
 import RuntimeCore
 
 struct S3Request: Sendable {
@@ -11,7 +12,7 @@ struct S3Request: Sendable {
     /// The query parameters, without percent-encoding.
     var query: [String: String] = [:]
     var headers: [String: String] = [:]
-    var body: [UInt8] = []
+    var body = ByteBuffer()
 
     /// Path and query as they are sent.
     var target: String { encodedPath + (query.isEmpty ? "" : "?\(encodedQuery)") }
@@ -21,7 +22,9 @@ struct S3Request: Sendable {
     private var encodedQuery: String { Self.encoded(query) }
 
     /// The value of the header `Content-MD5`.
-    var bodyMD5: String { Data(Insecure.MD5.hash(data: body)).base64EncodedString() }
+    var bodyMD5: String {
+        Data(body.withUnsafeReadableBytes { Insecure.MD5.hash(data: $0) }).base64EncodedString()
+    }
 
     /// Returns the parameters as a query or a form, sorted by name.
     static func encoded(_ query: [String: String]) -> String {
@@ -35,7 +38,7 @@ struct S3Request: Sendable {
     ) -> [String: String] {
         let date = CivilDate(unixSeconds: CivilDate(time).unixSeconds)
             .text(decimals: 0).filter { !"-:.".contains($0) }
-        let bodyDigest = SHA256.hash(data: body).hex
+        let bodyDigest = body.withUnsafeReadableBytes { SHA256.hash(data: $0) }.hex
         var added = ["Host": host, "x-amz-content-sha256": bodyDigest, "x-amz-date": date]
         added["x-amz-security-token"] = credentials.sessionToken
         let signed = headers.merging(added) { $1 }.map { ($0.key.lowercased(), $0.value) }

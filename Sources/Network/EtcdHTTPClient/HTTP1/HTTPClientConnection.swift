@@ -19,11 +19,16 @@ final class HTTPClientConnection: ChannelInboundHandler, RemovableChannelHandler
     typealias InboundIn = HTTPClientResponsePart
     typealias OutboundOut = HTTPClientRequestPart
 
+    /// A longer body is written in parts of this size, because TLS copies all that is written.
+    private static let partBytes = 256 << 10
+
     let address: HTTPClientAddress
     let channel: any Channel
     private var exchange: (any HTTPClientExchange)?
     private var hasHead = false
     private var keepsAlive = false
+    /// Whether `send` has parts of a body left. No other request may follow then.
+    private var isSendingParts = false
     /// Called when an exchange has ended and the connection can be reused.
     var onIdle: ((HTTPClientConnection) -> Void)?
     /// Called when the connection closes while idle.
@@ -52,12 +57,27 @@ final class HTTPClientConnection: ChannelInboundHandler, RemovableChannelHandler
         _ request: HTTPClientRequest, for exchange: any HTTPClientExchange,
         written: EventLoopPromise<Void>? = nil
     ) {
-        let length = request.body.readableBytes
-        begin(request, length: length, for: exchange)
-        if length > 0 {
-            channel.write(HTTPClientRequestPart.body(.byteBuffer(request.body)), promise: nil)
+        begin(request, length: request.body.readableBytes, for: exchange)
+        send(rest: request.body, written)
+    }
+
+    private func send(rest: ByteBuffer, _ written: EventLoopPromise<Void>?) {
+        var rest = rest
+        isSendingParts = rest.readableBytes > Self.partBytes
+        guard isSendingParts, let part = rest.readSlice(length: Self.partBytes) else {
+            if rest.readableBytes > 0 {
+                channel.write(HTTPClientRequestPart.body(.byteBuffer(rest)), promise: nil)
+            }
+            return finishRequest(written)
         }
-        finishRequest(written)
+        sendPart(part).assumeIsolated().whenComplete { [rest] result in
+            // A failed write closes the channel, which fails the exchange.
+            if case .failure(let error) = result {
+                written?.fail(error)
+            } else {
+                self.send(rest: rest, written)
+            }
+        }
     }
 
     /// Sends the request head. Supply `length` bytes of body with `sendPart`, then call
@@ -122,7 +142,7 @@ final class HTTPClientConnection: ChannelInboundHandler, RemovableChannelHandler
         case .end:
             self.exchange = nil
             reads = true
-            if keepsAlive, channel.isActive, let onIdle {
+            if keepsAlive, !isSendingParts, channel.isActive, let onIdle {
                 // `onIdle` first, so that a request made by `ended` can reuse the connection.
                 onIdle(self)
                 exchange.ended()

@@ -4,6 +4,7 @@ package import EtcdNet
 import Glibc
 package import NIOCore
 import NIOPosix
+import RuntimeCore
 
 /// A listening socket that accepts and serves connections. Usable from any thread.
 package final class Listener: Sendable {
@@ -172,9 +173,12 @@ private struct ConnectionTable: Sendable {
 
     init(loops: EventLoops, settings: ListenerSettings) {
         self.settings = settings
+        let memory = MemoryShares(
+            memoryBytes: settings.memoryBytes > 0 ? settings.memoryBytes : .max)
         shared = SharedListenerLimits(
             loopCount: loops.all.count,
-            handshakesMax: TLSHandshakeQueue.countMax(memoryBytes: settings.memoryBytes))
+            handshakesMax: TLSHandshakeQueue.countMax(memoryBytes: settings.memoryBytes),
+            spareBytesMax: memory.spareBufferBytes)
         entries = loops.all.map {
             ($0, NIOLoopBoundBox.makeEmptyBox(valueType: ListenerLoop.self, eventLoop: $0))
         }

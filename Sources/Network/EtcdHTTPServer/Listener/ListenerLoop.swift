@@ -49,8 +49,7 @@ extension ServerConnection {
 final class SharedListenerLimits: Sendable {
     /// The maximum size of the spare output buffers of all event loops together. Each loop may keep
     /// at least one large buffer, even if that exceeds its share.
-    static let spareBytesMax = 4 << 20
-
+    let spareBytesMax: Int
     let loopCount: Int
     /// The most TLS handshakes in progress. Each event loop closes its old handshakes only when it
     /// gets a new connection, so the actual number can reach about twice this limit.
@@ -68,7 +67,11 @@ final class SharedListenerLimits: Sendable {
         waitingHandshakes.load(ordering: .sequentiallyConsistent) > 256
     }
 
-    init(loopCount: Int = 1, handshakesMax: Int = TLSHandshakeQueue.guaranteedCount) {
+    init(
+        loopCount: Int = 1, handshakesMax: Int = TLSHandshakeQueue.guaranteedCount,
+        spareBytesMax: Int = Limits.spareBufferBytesMax
+    ) {
+        self.spareBytesMax = spareBytesMax
         self.loopCount = loopCount
         self.handshakesMax = handshakesMax
     }
@@ -120,7 +123,7 @@ final class ListenerLoop {
         turns = TurnQueue.of(eventLoop)
         self.shared = shared
         spareRoom = max(
-            Self.spareBufferBytesMax, SharedListenerLimits.spareBytesMax / shared.loopCount)
+            Self.spareBufferBytesMax, shared.spareBytesMax / shared.loopCount)
         unfinished = UnfinishedRequests(eventLoop: eventLoop, report: settings.onDroppedRequests)
     }
 

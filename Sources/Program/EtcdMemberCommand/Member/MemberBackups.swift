@@ -86,6 +86,7 @@ struct MemberBackups: Sendable {
             logger.warning("the backup store does not respond", metadata: ["error": "\($0)"])
         }
         limits.space = space
+        limits.fit(into: AvailableMemory.shares())
         return try BackupStores.open(
             settings.location, settings.s3, environment: ProcessEnvironment.variables,
             limits: limits)

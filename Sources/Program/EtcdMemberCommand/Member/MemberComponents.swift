@@ -120,7 +120,9 @@ struct MemberComponents: Sendable {
             backups = nil
         }
         let tracer = config.tracing.map {
-            Tracer(samplesPerMillion: $0.samplesPerMillion, clock: clock)
+            Tracer(
+                samplesPerMillion: $0.samplesPerMillion, clock: clock,
+                memory: AvailableMemory.shares())
         }
         if let tracer, let settings = config.tracing {
             let service = TracedService(
@@ -133,7 +135,9 @@ struct MemberComponents: Sendable {
         } else {
             traces = nil
         }
-        timeline = Timeline(path: DataDirectory(config).times, in: PosixFileSystem())
+        timeline = Timeline(
+            path: DataDirectory(config).times, in: PosixFileSystem(),
+            memory: AvailableMemory.shares())
         recorder = TimelineRecorder(
             timeline, handler: handler, loop: loops.clients.next(), background: threads.background,
             logger: logger)

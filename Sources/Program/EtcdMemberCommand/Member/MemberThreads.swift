@@ -77,7 +77,9 @@ struct MemberAudit: Sendable {
         logger: Logger
     ) throws(FileError) {
         writer = ThreadPool(name: "audit", threadsMax: 1)
-        let log = try AuditLog(settings, clock: clock, background: writer, logger: logger)
+        let log = try AuditLog(
+            settings, clock: clock, background: writer, logger: logger,
+            memory: AvailableMemory.shares())
         loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in log.tick() }
         self.log = log
     }

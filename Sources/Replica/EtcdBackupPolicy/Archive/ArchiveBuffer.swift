@@ -7,7 +7,9 @@ package import RuntimeCore
 /// The queue from the apply role to the archive. If it is full, it drops its oldest entries, so the
 /// apply role never waits for the store. Usable from any thread.
 package final class ArchiveBuffer: Sendable {
-    package static let standardBytes = 64 << 20
+    package static let standardBytes = Limits.archiveBufferBytesMax
+    /// However little memory there is, the buffer has room for a request of the default size.
+    private static let roomMin = 2 << 20
 
     package struct Item: Sendable {
         let archived: ArchivedEntry
@@ -34,11 +36,15 @@ package final class ArchiveBuffer: Sendable {
     }
 
     private struct State {
+        /// The size beyond which entries are dropped.
+        var room: Int
         var items = Deque<Item>()
         var extent = Extent()
         var rules = ArchiveSegment.Rules()
         /// The entry at `extent.start`, if it is known.
         var previous: Entry?
+
+        var segmentBytes: Int { room / 16 }
 
         mutating func removeFirst() {
             let item = items.removeFirst()
@@ -49,14 +55,17 @@ package final class ArchiveBuffer: Sendable {
     }
 
     private let bytesMax: Int
-    private let state = Locked(State())
+    private let state: Locked<State>
 
-    package init(bytesMax: Int = standardBytes) { self.bytesMax = bytesMax }
+    package init(bytesMax: Int = standardBytes) {
+        self.bytesMax = bytesMax
+        state = Locked(State(room: bytesMax))
+    }
 
     package var extent: Extent { state.withLock { $0.extent } }
 
     /// The size at which a segment is full.
-    var segmentBytes: Int { bytesMax / 16 }
+    var segmentBytes: Int { state.withLock { $0.segmentBytes } }
 
     // MARK: Apply role
 
@@ -64,19 +73,22 @@ package final class ArchiveBuffer: Sendable {
     package func restart(after index: LogIndex, rules: ArchiveSegment.Rules, now: Instant) {
         state.withLock {
             let extent = Extent(start: index.rawValue, waitingSince: $0.extent.waitingSince ?? now)
-            $0 = State(extent: extent, rules: rules)
+            $0 = State(room: $0.room, extent: extent, rules: rules)
         }
     }
 
     /// Adds the next entries of the Raft log.
-    package func append(_ items: [Item]) {
+    ///
+    /// - Parameter share: the memory that the buffer may use from now on, up to its own maximum.
+    package func append(_ items: [Item], share: Int = .max) {
         state.withLock { state in
+            state.room = min(bytesMax, max(Self.roomMin, share))
             state.items.append(contentsOf: items)
             for item in items {
                 state.extent.bytes += item.bytes
                 state.extent.waitingSince = state.extent.waitingSince ?? item.changedAt
             }
-            while state.extent.bytes > bytesMax { state.removeFirst() }
+            while state.extent.bytes > state.room { state.removeFirst() }
         }
     }
 
@@ -110,7 +122,9 @@ package final class ArchiveBuffer: Sendable {
             var bytes = 0
             for item in state.items {
                 let time = item.archived.time
-                if bytes >= segmentBytes || time < segment.entries.last?.time ?? time { break }
+                if bytes >= state.segmentBytes || time < segment.entries.last?.time ?? time {
+                    break
+                }
                 segment.entries.append(item.archived)
                 bytes += item.bytes
             }

@@ -64,7 +64,8 @@ final class ArchiveRecorder {
 
     /// Moves the recorded entries to the buffer. Call it before their index is published.
     func flush() {
-        buffer.append(items)
+        let share = v3.settings.memory.archiveBufferBytes(beside: v3.views.memory.usedBytes)
+        buffer.append(items, share: share)
         items.removeAll(keepingCapacity: true)
     }
 }

@@ -17,6 +17,8 @@ package final class Timeline: Sendable {
     private static let retryObservations = 240
     /// The size of one record in the file: a revision, a time, and their checksum.
     private static let recordBytes = 24
+    /// The number of records that are read or written at a time.
+    private static let partRecords = 4_096
 
     /// The error for a time whose revision is not known.
     package struct Unknown: Error, Sendable {
@@ -38,6 +40,17 @@ package final class Timeline: Sendable {
         /// Whether the file has existed. It is never created again, because that would disturb the
         /// deletion of the data directory.
         var hasHadFile = false
+
+        /// Adds a mark. If there are `limit` marks, discards the oldest quarter first.
+        mutating func append(_ mark: RevisionTime, limit: Int) {
+            if marks.count >= limit {
+                marks.removeFirst(limit / 4)
+                savedCount = 0
+            }
+            // An array that doubles would end beyond the limit. Unused pages take no memory.
+            if marks.count == Timeline.partRecords { marks.reserveCapacity(limit) }
+            marks.append(mark)
+        }
     }
 
     private let path: String
@@ -48,19 +61,42 @@ package final class Timeline: Sendable {
     /// Loads the file, if it exists, up to its first corrupted record.
     ///
     /// - Parameter marksMax: beyond this number of observations, the oldest quarter is discarded.
-    package init(path: String, in files: any FileSystem & Sendable, marksMax: Int = 400_000) {
+    package init(path: String, in files: any FileSystem & Sendable, marksMax: Int) {
         self.path = path
         self.files = files
         self.marksMax = marksMax
-        let content = (try? files.contents(of: path)) ?? []
-        let marks = content.withUnsafeBytes { Timeline.marks(in: $0) }
-        state = Locked(
-            State(
-                marks: marks, savedCount: marks.count, savedRevision: marks.last?.revision,
-                hasHadFile: !content.isEmpty))
+        var state = State()
+        if let file = try? files.open(path, .read, permissions: 0o600) {
+            defer { file.close() }
+            var count = 0
+            let partBytes = Self.partRecords * Self.recordBytes
+            while let part = try? file.read(at: count * Self.recordBytes, count: partBytes) {
+                state.hasHadFile = state.hasHadFile || !part.isEmpty
+                let last = state.marks.last ?? RevisionTime()
+                let marks = part.withUnsafeBytes { Timeline.marks(in: $0, after: last) }
+                for mark in marks { state.append(mark, limit: marksMax) }
+                count += marks.count
+                if marks.count < Self.partRecords { break }
+            }
+            // A file with more marks than fit is written again.
+            if count == state.marks.count { state.savedCount = count }
+            state.savedRevision = state.marks.last?.revision
+        }
+        self.state = Locked(state)
     }
 
-    private static func marks(in file: UnsafeRawBufferPointer) -> [RevisionTime] {
+    /// Creates a timeline that keeps as many observations as fit into its share of `memory`.
+    package convenience init(
+        path: String, in files: any FileSystem & Sendable, memory: MemoryShares = .unlimited
+    ) {
+        self.init(
+            path: path, in: files,
+            marksMax: memory.timelineBytes / MemoryLayout<RevisionTime>.stride)
+    }
+
+    private static func marks(in file: UnsafeRawBufferPointer, after previous: RevisionTime)
+        -> [RevisionTime]
+    {
         func number(at offset: Int) -> Int64 {
             Int64(littleEndian: file.loadUnaligned(fromByteOffset: offset, as: Int64.self))
         }
@@ -68,7 +104,7 @@ package final class Timeline: Sendable {
         for start in stride(from: 0, through: file.count - recordBytes, by: recordBytes) {
             let mark = RevisionTime(revision: number(at: start), time: number(at: start + 8))
             let content = UnsafeRawBufferPointer(rebasing: file[start..<start + 16])
-            let last = marks.last ?? RevisionTime()
+            let last = marks.last ?? previous
             guard number(at: start + 16) == Int64(CRC32C.extend(0, with: content)),
                 mark.revision >= last.revision, mark.time >= last.time
             else { break }
@@ -110,11 +146,8 @@ package final class Timeline: Sendable {
             if state.marks.dropLast().last?.revision == revision {
                 state.marks.removeLast()
                 state.savedCount = min(state.savedCount, state.marks.count)
-            } else if state.marks.count >= marksMax {
-                state.marks.removeFirst(marksMax / 4)
-                state.savedCount = 0
             }
-            state.marks.append(mark)
+            state.append(mark, limit: marksMax)
             state.observationsUntilRetry = max(0, state.observationsUntilRetry - 1)
             return !state.isSaving && state.observationsUntilRetry == 0
                 && state.savedRevision != revision
@@ -124,15 +157,20 @@ package final class Timeline: Sendable {
     /// Writes the new observations to the file, unless another thread is doing so. There is no
     /// fsync, because losing the end of the file only leaves a gap.
     package func save() throws(FileError) {
+        while try savePart() {}
+    }
+
+    /// Returns whether there may be more to save.
+    private func savePart() throws(FileError) -> Bool {
         let work = state.withLock { state -> (start: Int, marks: [RevisionTime])? in
             if state.isSaving || state.savedCount == state.marks.count { return nil }
             let start = state.savedCount
             state.isSaving = true
-            state.savedCount = state.marks.count
+            state.savedCount = min(state.marks.count, start + Self.partRecords)
             state.savedRevision = state.marks.last?.revision
-            return (start, Array(state.marks[start...]))
+            return (start, Array(state.marks[start..<state.savedCount]))
         }
-        guard let work else { return }
+        guard let work else { return false }
         var isSaved = false
         defer {
             state.withLock { state in
@@ -153,6 +191,7 @@ package final class Timeline: Sendable {
         if try file.size() > offset + bytes.count { try file.truncate(to: offset) }
         try file.write(bytes, at: offset)
         isSaved = true
+        return work.marks.count == Self.partRecords
     }
 
     // MARK: Queries

@@ -37,6 +37,8 @@ package final class MVCCStore {
         package init(_ memory: MemoryShares) {
             // The arrays of a round may be half empty.
             compactionRoundMax = memory.maintenanceBytes / (2 * MemoryLayout<PastRevision>.stride)
+            // A step has its block up to three times.
+            savedStepBytes = min(savedStepBytes, max(64 << 10, memory.maintenanceBytes / 3))
             eventBytesMax = min(eventBytesMax, memory.writeBufferBytes)
             budget = MemoryBudget(memory)
         }

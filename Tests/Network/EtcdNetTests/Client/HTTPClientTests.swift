@@ -1,6 +1,7 @@
 //  The HTTP client with valid, invalid and disappearing servers.
 
 import NIOCore
+import NIOEmbedded
 import NIOHTTP1
 import NIOPosix
 import TestSupport
@@ -42,6 +43,47 @@ struct HTTPClientTests {
         } catch {
             return error as? HTTPClientError
         }
+    }
+
+    @Test("a long body is written in parts, and no request follows one that is incomplete")
+    func longBody() throws {
+        let channel = EmbeddedChannel()
+        let connection = HTTPClientConnection(
+            address: try HTTPClientAddress(origin: "http://127.0.0.1:1"), channel: channel)
+        final class Stall: ChannelOutboundHandler {
+            typealias OutboundIn = HTTPClientRequestPart
+            var bytes = 0
+            var promises: [EventLoopPromise<Void>] = []
+
+            func write(
+                context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?
+            ) {
+                if case .body(let part) = unwrapOutboundIn(data) { bytes += part.readableBytes }
+                if let promise { promises.append(promise) }
+            }
+        }
+        final class Silent: HTTPClientExchange {
+            func head(_ head: HTTPResponseHead) {}
+            func body(_ part: ByteBuffer) {}
+            func ended() {}
+            func failed(_ error: HTTPClientError, nothingReceived: Bool) {}
+        }
+        let stall = Stall()
+        try channel.pipeline.syncOperations.addHandlers(stall, connection)
+        try channel.connect(to: SocketAddress(ipAddress: "127.0.0.1", port: 1)).wait()
+        connection.onIdle = { _ in Issue.record("the connection must not be reused") }
+        let body = ByteBuffer(repeating: 7, count: 5 << 20)
+        connection.send(
+            HTTPClientRequest(method: "PUT", origin: "", target: "/", body: body), for: Silent())
+        #expect(stall.bytes == 256 << 10)
+        stall.promises.removeFirst().succeed()
+        #expect(stall.bytes == 512 << 10)
+        let head = HTTPResponseHead(version: .http1_1, status: .forbidden)
+        try channel.writeInbound(HTTPClientResponsePart.head(head))
+        try channel.writeInbound(HTTPClientResponsePart.end(nil))
+        #expect(!channel.isActive)
+        stall.promises.removeFirst().fail(ChannelError.ioOnClosedChannel)
+        #expect(stall.bytes == 512 << 10)
     }
 
     @Test("requests have the form of HTTP/1.1")
