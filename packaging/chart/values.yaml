@@ -175,8 +175,12 @@ extraEnvVars: []
 extraVolumes: []
 extraVolumeMounts: []
 
+# A member divides its memory limit, and stays within it. Without one, it plans with the whole node's
+# memory, and may be evicted. For production, set the limit and the request to the same size; see
+# production.md, "Provide enough memory and CPU".
 resources:
   requests: {cpu: 100m, memory: 128Mi}
+  # limits: {memory: 1Gi}
 
 # The user and the group are the same as in Bitnami's chart, so that the members can use its
 # volumes. On OpenShift, set runAsUser, runAsGroup and fsGroup to null.

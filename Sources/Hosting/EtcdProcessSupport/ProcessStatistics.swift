@@ -70,7 +70,8 @@ package struct ProcessStatistics {
         return Double(limit.rlim_cur)
     }
 
-    /// Writes the `process_` and `os_` families, and the count of dropped log lines. Reads `/proc`.
+    /// Writes the `process_` and `os_` families, the memory limit, and the count of dropped log
+    /// lines. Reads `/proc`.
     package static func write(into text: inout MetricsText) {
         let now = ProcessStatistics()
         let used = Double(FileDescriptors.used)
@@ -78,6 +79,10 @@ package struct ProcessStatistics {
         text.counter(
             "etcd_swift_log_lines_dropped_total",
             "Log lines that a destination did not accept in time.", QueuedLog.droppedTotal)
+        let memory = AvailableMemory.current
+        text.family(
+            "etcd_swift_memory_limit_bytes", "The memory that the process divides into shares.",
+            type: "gauge", [("source=\"\(memory.source)\"", Double(memory.bytes))])
         text.gauge("os_fd_limit", "The file descriptor limit.", limit)
         text.gauge("os_fd_used", "The number of used file descriptors.", used)
         text.family(

@@ -3,6 +3,7 @@
 import EtcdAdmissionIO
 import EtcdConfig
 import EtcdDataDirectory
+import EtcdProcessSupport
 import EtcdStateMachine
 import Logging
 import RuntimeCore
@@ -16,6 +17,7 @@ enum StartLog {
             "starting an etcd server",
             metadata: program(config).merging(addresses(config, isInitialized)) { $1 }
                 .merging(limits(config)) { $1 }.merging(checks(config)) { $1 })
+        AvailableMemory.current.log(to: logger)
         let processors = Processors.current
         if processors.count < processors.wanted {
             logger.warning(

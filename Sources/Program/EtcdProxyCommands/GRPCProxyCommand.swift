@@ -81,6 +81,7 @@ package enum GRPCProxyCommand {
                 socket: try BoundSocket(.tcp(host: url.host, port: Int(url.port))),
                 schemes: [url.scheme])
         }
+        AvailableMemory.current.log(to: logger)
         let budget = MemoryBudget(AvailableMemory.shares())
         var cluster = try await self.cluster(options, logger)
         cluster.connection.budget = budget

@@ -84,6 +84,7 @@ package final class ProxyService: Sendable {
             fetch: { await queries.members(from: $0, timeout: listTimeout)?.members },
             remember: { try file.write($0, in: PosixFileSystem()) })
         await membership.refresh()
+        AvailableMemory.current.log(to: logger)
         let counters = ProxyMetrics()
         let page = Self.metricsPage(counters)
         let shares = ConnectionShares(descriptors: loops.descriptorsLeft)

@@ -42,6 +42,19 @@ struct Coverage {
             + (measured.v2KeysText.map { ", \($0)" } ?? "")
     }
 
+    /// One sentence for each memory limit that members report, such as `a, b: 537 MB (memory.max)`.
+    var memoryLimits: [String] {
+        func limit(of member: Measurements.Member) -> String? {
+            member.metrics?.latest.memoryLimit.map {
+                let source = $0.source == "machine" ? "the whole machine" : $0.source
+                return "\(SizeText.text($0.bytes)) (\(source))"
+            }
+        }
+        return Set(measured.members.compactMap(limit)).compactMap { text in
+            names { limit(of: $0) == text }.map { "\($0): \(text)" }
+        }.sorted()
+    }
+
     /// Records a missing check without which the cluster is not called healthy.
     private mutating func miss(_ subject: String) {
         isComplete = false

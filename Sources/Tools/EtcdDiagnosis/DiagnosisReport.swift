@@ -56,19 +56,24 @@ struct DiagnosisReport {
         return lines
     }
 
-    /// The verdict, and what it rests on. Empty after a problem, or if nothing could be examined.
+    /// The verdict, and what it rests on. After a problem, or if nothing could be examined, it has
+    /// only the memory limits, and only if a finding is about the memory.
     private var summary: [String] {
         if !measured.directory.isEmpty {
             return findings.isEmpty ? ["the files in \(measured.directory) are intact"] : []
         }
-        guard !has(.problem), measured.hasConfirmedQuorum else { return [] }
+        let memory = coverage.memoryLimits.map { "  memory:      \($0)" }
+        guard !has(.problem), measured.hasConfirmedQuorum else {
+            let matters = !memory.isEmpty && findings.contains { $0.name.contains("memory") }
+            return matters ? ["the members have these limits:"] + memory : []
+        }
         let verdict =
             isHealthy == nil
             ? "the cluster has a quorum, but the check is incomplete"
             : (has(.warning) ? "the cluster works, with warnings: " : "the cluster is healthy: ")
                 + counted(measured.members.count, "member")
         return [verdict] + (coverage.identity.map { ["  cluster:     \($0)"] } ?? [])
-            + coverage.checked.map { "  checked:     \($0)" }
+            + memory + coverage.checked.map { "  checked:     \($0)" }
             + coverage.unchecked.map { "  not checked: \($0)" }
     }
 
@@ -95,6 +100,7 @@ struct DiagnosisReport {
             "v2Keys": measured.v2Keys?.count.description,
             "v2Bytes": measured.v2Keys?.bytes.description,
             "keysCompared": coverage.hasComparedKeys.description,
+            "memoryLimits": array(coverage.memoryLimits.map(quoted)),
             "checked": array(coverage.checked.map(quoted)),
             "notChecked": array(coverage.unchecked.map(quoted)),
         ]) + "\n"

@@ -56,6 +56,8 @@ struct MetricsReading: Sendable {
     private(set) var followerLags: [UInt64: FollowerLag] = [:]
     /// The memory of the member's stored data, by kind.
     private(set) var storedMemory: [String: Int] = [:]
+    /// The memory limit of the member, and its kind, such as `memory.max`.
+    private(set) var memoryLimit: (bytes: Int, source: String)?
     /// The members that have raised NOSPACE because their memory is full.
     private(set) var membersWithoutMemory: Set<UInt64> = []
     private(set) var lockouts: [Lockout] = []
@@ -91,6 +93,8 @@ struct MetricsReading: Sendable {
             if let peer = id("member_id"), value == 0 { peersWithoutStream.insert(peer) }
         case "etcd_swift_other_history":
             if let member = label("member") { otherLineages.append((member, label("holds") ?? "")) }
+        case "etcd_swift_memory_limit_bytes":
+            memoryLimit = label("source").map { (max(0, Int(value)), $0) }
         case "etcd_swift_stored_memory_bytes":
             if let kind = label("kind") { storedMemory[kind] = max(0, Int(value)) }
         case "etcd_swift_memory_alarm":

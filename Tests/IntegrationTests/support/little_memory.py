@@ -8,13 +8,14 @@ import harness
 from v3_proxy import Proxy
 
 # The member only reads its limit, so a file suffices. That needs no right to create control groups.
-SCRIPT = """mount -t tmpfs none /sys/fs/cgroup && mkdir /sys/fs/cgroup/memory &&
-    echo "$0" | tee /sys/fs/cgroup/memory.max >/sys/fs/cgroup/memory/memory.limit_in_bytes && exec "$@" """
+SCRIPT = 'mount -t tmpfs none /sys/fs/cgroup && mkdir /sys/fs/cgroup/memory && {} && exec "$@"'
+HARD_LIMIT = 'echo "$0" | tee /sys/fs/cgroup/memory.max >/sys/fs/cgroup/memory/memory.limit_in_bytes'
 
 
-def limited(member, mib):
-    """Gives a member or a proxy that has not started a limit of `mib` MiB, which the kernel does not enforce."""
-    member.wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-c", SCRIPT, str(mib << 20)]
+def limited(member, mib, command=HARD_LIMIT):
+    """Gives a member or a proxy that has not started a limit of `mib` MiB, which the kernel does not enforce.
+    `command` writes the limit, which is $0."""
+    member.wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-c", SCRIPT.format(command), str(mib << 20)]
     if harness.run([*member.wrapper, "true"]).returncode:
         pytest.skip("needs a mount namespace")
     return member

@@ -52,6 +52,27 @@ struct VerdictTests {
         #expect(report.json.hasPrefix(#"{"healthy":true,"findings":[],"quorum":true,"#))
     }
 
+    @Test("the report names the memory limit of each member, also if the memory is a problem")
+    func memoryLimits() {
+        let limits = [("machine", "8e9"), ("memory.high", "2.56e8"), ("machine", "8e9")].map {
+            "etcd_swift_memory_limit_bytes{source=\"\($0)\"} \($1)\n"
+        }
+        let lines = """
+              memory:      a, c: 8.0 GB (the whole machine)
+              memory:      b: 256 MB (memory.high)
+
+            """
+        for keys in [0, 74] {
+            let report = report {
+                for place in 0..<3 {
+                    $0.setMetrics(place, limits[place] + storedMemory(keys: keys))
+                }
+            }
+            #expect(report.text.contains(lines) && report.passes == (keys == 0))
+            #expect(report.json.contains(#""b: 256 MB (memory.high)"],"#))
+        }
+    }
+
     @Test("a cluster is not called healthy if a check is missing")
     func incomplete() {
         let reports = [
