@@ -178,7 +178,8 @@ package final class Replica: Sendable {
             id: members.localID, electionTicks: electionTicks, heartbeatTicks: 1)
         raft.preVote = configuration.preVote
         raft.maxInflightBytes = configuration.memory.inflightBytes
-        raft.maxMessageBytes = min(raft.maxMessageBytes, raft.maxInflightBytes)
+        raft.maxTotalInflightBytes = configuration.memory.followersBytes
+        raft.maxMessageBytes = configuration.memory.appendMessageBytes
         var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
             snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index,
@@ -200,6 +201,7 @@ package final class Replica: Sendable {
         WALRole(
             settings: WALRole.Settings(
                 maxSnapshots: configuration.maxSnapshots, maxWALs: configuration.maxWALs,
+                groupBytes: max(Limits.batchBytesMin, configuration.memory.walWriteBytes),
                 databaseBytes: { [v3] in v3.backend.sizeBytes }),
             wal: wal, snapshotter: snapshotter, status: status, metrics: metrics, clock: clock,
             logger: logger, now: clock.monotonic(), onWritten: onWritten)

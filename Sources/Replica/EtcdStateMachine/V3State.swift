@@ -197,7 +197,7 @@ package final class V3State {
         var storeSettings = MVCCStore.Settings(settings.memory)
         storeSettings.keysOnlyIncludesLeases = settings.serverVersion < .etcd37
         storeSettings.savedChangesMin = settings.indexChangesMin
-        storeSettings.savedStepBytes = settings.indexStepBytes
+        storeSettings.savedStepBytes = min(storeSettings.savedStepBytes, settings.indexStepBytes)
         store = try MVCCStore.open(
             backend: backend, settings: storeSettings, savedIn: files, random: random)
         lessor = Lessor(

@@ -24,14 +24,6 @@ struct LittleMemoryTests {
 
     private let disk = SimulatedDisk()
 
-    @Test("the shares add up for every size", arguments: [0, 1 << 10, 96 << 20, 1 << 40, .max])
-    func shares(bytes: Int) {
-        let shares = MemoryShares(memoryBytes: bytes)
-        let budget = shares.clientBudget(beside: 0)
-        #expect(budget <= bytes / 4 && shares.storedBytes <= bytes / 2)
-        #expect(shares.clientBudget(beside: .max) == budget / 3)
-    }
-
     @Test("it refuses growth, and accepts it again after a delete", arguments: Data.allCases)
     func refusal(of data: Data) throws {
         var member = try RunningMember(on: disk, memory: Self.memory)

@@ -13,6 +13,8 @@ package struct WALRole: Role {
     package struct Settings: Sendable {
         package var maxSnapshots: Int
         package var maxWALs: Int
+        /// The most bytes of entries that are combined into one write.
+        let groupBytes: Int
         /// Returns the size of the database.
         let databaseBytes: @Sendable () -> Int
         /// An fsync that takes longer is logged as a warning (etcd's value).
@@ -54,6 +56,7 @@ package struct WALRole: Role {
     ) {
         self.settings = settings
         self.wal = wal
+        wal.limitKeptBuffer(toBytes: settings.groupBytes)
         self.snapshotter = snapshotter
         self.status = status
         self.metrics = metrics
@@ -170,7 +173,7 @@ package struct WALRole: Role {
         for input in waiting {
             guard case .append(let request) = input, request.snapshot == nil else { break }
             bytes += request.entries.reduce(0) { $0 + $1.data.count }
-            if joined > 0, bytes > Limits.walGroupBytesMax { break }
+            if joined > 0, bytes > settings.groupBytes { break }
             joined += 1
             last = max(last, request.number)
             if entries.isEmpty {
