@@ -98,6 +98,16 @@ groups:
           summary: "the stored data of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
           action: "Give the member more memory, or delete data and compact; see space.md#the-memory-is-full."
 
+      # No alarm protects this member while a quorum has room.
+      - alert: EtcdMemoryFull
+        expr: >-
+          sum without (kind) (etcd_swift_stored_memory_bytes{job=~".*etcd.*"})
+          / etcd_swift_stored_memory_limit_bytes > 1
+        labels: {severity: critical}
+        annotations:
+          summary: "the stored data has filled the memory of {{ $labels.instance }}"
+          action: "Restart the member with more memory before the kernel kills it; see space.md#the-memory-is-full."
+
       # The WAL grows in segments of 64 MB. A snapshot or a repair needs room for a second database.
       - alert: EtcdDiskAlmostFull
         expr: >-

@@ -130,6 +130,23 @@ tests:
               summary: the stored data of a uses 90% of its memory
               action: Give the member more memory, or delete data and compact; see space.md#the-memory-is-full.
 
+  - name: a full minority
+    interval: 1m
+    input_series:
+      - {series: 'etcd_swift_stored_memory_bytes{job="etcd", instance="a", kind="keys"}', values: "95x10 150x10"}
+      - {series: 'etcd_swift_stored_memory_bytes{job="etcd", instance="b", kind="keys"}', values: "95x10 150x10"}
+      - {series: 'etcd_swift_stored_memory_limit_bytes{job="etcd", instance="a"}', values: "100x20"}
+      - {series: 'etcd_swift_stored_memory_limit_bytes{job="etcd", instance="b"}', values: "800x20"}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: EtcdMemoryFull}
+      - eval_time: 15m
+        alertname: EtcdMemoryFull
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: a}
+            exp_annotations:
+              summary: the stored data has filled the memory of a
+              action: Restart the member with more memory before the kernel kills it; see space.md#the-memory-is-full.
+
   - name: free space
     interval: 1m
     input_series:

@@ -267,6 +267,12 @@ package struct RawNode: ~Copyable {
     /// Whether this member has lost entries that it had acknowledged to the current leader.
     package var hasLostEntries: Bool { core.hasLostEntries }
     package var appliedIndex: LogIndex { core.log.applied }
+    package var lastIndex: LogIndex { core.log.lastIndex }
+    /// Leader only: the size of this term's entries that are not committed.
+    package var uncommittedBytes: Int { core.uncommittedBytes }
+    /// Whether this leader would append an empty entry instead of a membership change, because
+    /// another one is pending.
+    package var dropsConfChange: Bool { isLeader && core.pendingConfIndex > core.log.applied }
     /// The size of the entries that are committed but not applied.
     package var unappliedBytes: Int { core.log.unappliedBytes }
     /// Whether entries wait for `complete`. False once a received snapshot has replaced them.
@@ -291,7 +297,7 @@ package struct RawNode: ~Copyable {
     /// if this leader has not committed an entry of its term yet, or has yet to apply the previous
     /// change, which is committed and may have been acknowledged to its client.
     package var admitsConfChangeSoon: Bool {
-        guard isLeader, core.pendingConfIndex > core.log.applied else { return false }
+        guard dropsConfChange else { return false }
         return core.pendingConfIndex <= commit || core.log.term(at: commit) != term
     }
     /// The target of a leadership transfer that is in progress or deferred, or `.none`.

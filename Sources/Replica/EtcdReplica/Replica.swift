@@ -159,7 +159,8 @@ package final class Replica: Sendable {
         var sensors = ConsensusRole.Sensors()
         sensors.link = { peers?.link(to: $0) }
         sensors.applyNanoseconds = applyNanoseconds
-        sensors.storedBytes = { [v3] in v3.memory.usedBytes }
+        sensors.memory = v3.memory
+        if let peers { sensors.takesNotices = { peers.lineage(of: $0) != nil } }
         sensors.snapshotTransfer = { [databases] in databases.transfer(to: $0) }
         let electionTicks = Int(
             configuration.electionMilliseconds / configuration.heartbeatMilliseconds)

@@ -17,7 +17,8 @@ package final class Alarms: Sendable {
 
     /// The active alarms, sorted by kind and then by member.
     private let active = Locked<[AlarmMember]>([])
-    /// The alarms that clients or other members have raised since this member's startup.
+    /// The alarms that clients, or other members for their quota, have raised since this member's
+    /// startup.
     private let raisedByClients = Locked<[AlarmMember]>([])
     private let lackingMemory = Locked<[MemberID]>([])
     private let hadBothKinds = Atomic(false)
@@ -61,22 +62,22 @@ package final class Alarms: Sendable {
         return .alarm(request)
     }
 
-    /// Returns the requests that disarm the NOSPACE alarms which this member may end automatically:
-    /// the alarm that it has raised itself, and those of members that have left the cluster or
-    /// belonged to the cluster of a restored snapshot. An alarm that a client has raised stays.
-    package func spaceRequests(among members: MemberDirectory) -> [InternalRaftRequest.Kind] {
+    /// Returns the members whose NOSPACE alarms this member may end automatically: its own, those
+    /// that the memory has caused, and those of members that have left the cluster or belonged to
+    /// the cluster of a restored snapshot. An alarm that a client has raised stays.
+    package func automaticAlarms(among members: MemberDirectory) -> [MemberID] {
         list(.nospace).filter { alarm in
             let id = MemberID(alarm.memberID)
             if members.isRemoved(id) { return true }
             if raisedByClients.withLock({ $0.contains(alarm) }) { return false }
-            return id == members.localID || members.member(id) == nil
-        }.map { .alarm(AlarmRequest(action: .deactivate, memberID: $0.memberID, alarm: .nospace)) }
+            return id == members.localID || members.member(id) == nil || withoutMemory.contains(id)
+        }.map { MemberID($0.memberID) }
     }
 
     // MARK: apply role
 
     func activate(_ alarm: AlarmMember, byClient: Bool, lacksMemory: Bool, in backend: Backend) {
-        if byClient {
+        if byClient, !lacksMemory {
             raisedByClients.withLock { if !$0.contains(alarm) { $0.append(alarm) } }
         }
         let isNew = active.withLock { active in

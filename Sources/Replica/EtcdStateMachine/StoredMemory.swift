@@ -1,5 +1,6 @@
 //  The memory that the stored data takes, and its limit (Memory.md, "Stored data").
 
+package import Raft
 import RuntimeCore
 import Synchronization
 
@@ -22,17 +23,59 @@ package final class StoredMemory: Sendable {
         }
     }
 
+    /// The stored data of one member, and its limit.
+    package struct Use: Sendable, Hashable {
+        /// Stands for a member of an earlier release, which raises and ends its alarm alone.
+        package static let unknown = Use(bytes: .max, limit: 0)
+
+        package let bytes: Int
+        package let limit: Int
+
+        package init(bytes: Int, limit: Int) {
+            self.bytes = bytes
+            self.limit = limit
+        }
+
+        /// Returns whether this member's alarm may end, given the limit of the quorum. A margin
+        /// keeps the next writes from raising it again. A much smaller member needs none, because
+        /// the members that set the quorum's limit have alarms of their own.
+        package func hasRoom(inQuorum quorum: Int) -> Bool {
+            bytes <= (limit <= withMargin(quorum) ? quorum : withMargin(max(limit, quorum)))
+        }
+    }
+
+    /// What this member knows of the memory of its cluster. The limit of a quorum is the most data
+    /// for which a quorum of the voters is up and has room.
+    package struct Quorum: Sendable {
+        /// The limit if all voters count that are not known to be down. Only beyond it does this
+        /// member refuse data.
+        package let assumedLimit: Int
+        /// The limit if only the voters count that are known to be up. It ends alarms.
+        package let confirmedLimit: Int
+        /// The peers that are up and run etcd-swift.
+        package let peers: [MemberID: Use]
+
+        package init(assumedLimit: Int, confirmedLimit: Int, peers: [MemberID: Use]) {
+            self.assumedLimit = assumedLimit
+            self.confirmedLimit = confirmedLimit
+            self.peers = peers
+        }
+    }
+
     /// What an operator can do about a member whose memory is full.
     package static let cures =
         "delete keys and then compact, revoke leases, or restart the member with more memory; see "
         + "space.md"
 
-    /// The bytes beyond which the member refuses further data.
+    /// The bytes beyond which the member is full.
     package let limit: Int
     private let shares: MemoryShares
     private let clients: MemoryBudget
     private let latest = Locked(Parts())
     private let total = Atomic(0)
+    private let latestQuorum = Locked<Quorum?>(nil)
+    /// The last `Quorum.assumedLimit`; -1 before the first.
+    private let quorumLimit = Atomic(-1)
 
     /// - Parameter clients: the budget that gives way to the stored data.
     init(limit: Int, of shares: MemoryShares, clients: MemoryBudget) {
@@ -45,11 +88,25 @@ package final class StoredMemory: Sendable {
     package var usedBytes: Int { total.load(ordering: .sequentiallyConsistent) }
 
     package var isFull: Bool { usedBytes > limit }
-    /// Whether the NOSPACE alarm may be disarmed. Without the margin of a tenth, the next writes
-    /// would raise it again.
-    package var hasRoom: Bool { usedBytes <= limit - limit / 10 }
+    /// Whether this member is full, and the voters with room are no quorum. Until the consensus
+    /// role knows the quorum, a full member refuses data.
+    package var refusesData: Bool {
+        isFull && usedBytes > quorumLimit.load(ordering: .sequentiallyConsistent)
+    }
+    package var hasQuorumLimit: Bool { quorumLimit.load(ordering: .sequentiallyConsistent) >= 0 }
+    /// `nil` while this member has no leader, or replays its WAL.
+    package var quorum: Quorum? { latestQuorum.withLock { $0 } }
     /// Whether there is no room for a second copy of the data, such as that of a snapshot.
     package var isHalfFull: Bool { usedBytes > limit / 2 }
+
+    /// Returns the bytes that leave a tenth of `limit` free.
+    package static func withMargin(_ limit: Int) -> Int { limit - limit / 10 }
+
+    /// Sets `quorum`. Only the consensus role calls this. `nil` does not change `refusesData`.
+    package func publish(_ quorum: Quorum?) {
+        latestQuorum.withLock { $0 = quorum }
+        if let quorum { quorumLimit.store(quorum.assumedLimit, ordering: .sequentiallyConsistent) }
+    }
 
     func publish(_ parts: Parts) {
         guard latest.withLock({ exchange(&$0, with: parts) }) != parts else { return }
@@ -64,6 +121,6 @@ package final class StoredMemory: Sendable {
             type: "gauge", parts.named.map { ("kind=\"\($0.kind)\"", Double($0.bytes)) })
         text.gauge(
             "etcd_swift_stored_memory_limit_bytes",
-            "The memory for stored data beyond which the NOSPACE alarm is raised.", Double(limit))
+            "The memory for stored data beyond which the member is full.", Double(limit))
     }
 }

@@ -54,8 +54,8 @@ package final class V3ReadState: Sendable {
         backend.inUseBytes - v2SurplusBytes.load(ordering: .sequentiallyConsistent)
     }
 
-    /// Whether this member or another one has no memory for further data.
-    package var isMemoryFull: Bool { memory.isFull || !alarms.withoutMemory.isEmpty }
+    /// Whether no quorum has the memory for further data.
+    package var isMemoryFull: Bool { memory.refusesData || !alarms.withoutMemory.isEmpty }
 
     package var downgrade: DowngradeState { downgradeState.withLock { $0 } }
 

@@ -94,6 +94,9 @@ private let faults: [Fault] = [
     Fault("memory-low", .warning, "85 % of its share of 100 MB (keys 60 MB, v2 keys 25 MB)") {
         $0.setMetrics(1, storedMemory(keys: 60))
     },
+    Fault("memory-full", .problem, "101 % of its share of 100 MB") {
+        $0.setMetrics(1, storedMemory(keys: 76))
+    },
     Fault("no-memory", .problem, "below 90 %; it takes 101 % of its share of 100 MB") {
         $0.alarms = [AlarmMember(memberID: 2, alarm: .nospace)]
         $0.setMetrics(1, storedMemory(keys: 76) + #"etcd_swift_memory_alarm{server_id="2"} 1"#)

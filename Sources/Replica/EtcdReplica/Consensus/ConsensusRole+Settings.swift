@@ -1,6 +1,7 @@
 //  The settings of the consensus role, and what it can see of the rest of its member.
 
 package import EtcdMembership
+import EtcdStateMachine
 package import Raft
 package import RuntimeCore
 
@@ -12,8 +13,10 @@ extension ConsensusRole {
         package var link: @Sendable (MemberID) -> PeerLink? = { _ in nil }
         /// The processor time that the apply role has used, in nanoseconds.
         package var applyNanoseconds: @Sendable () -> UInt64 = { 0 }
-        /// The memory that the stored data takes, in bytes.
-        var storedBytes: @Sendable () -> Int = { 0 }
+        /// The memory of the stored data; `nil` if it has no limit.
+        var memory: StoredMemory?
+        /// Whether a peer runs etcd-swift, so that it may get a `MemberNotice`.
+        var takesNotices: @Sendable (MemberID) -> Bool = { _ in true }
         /// How far the transport has got with the snapshots for a peer.
         var snapshotTransfer: @Sendable (MemberID) -> SnapshotDatabases.Transfer = { _ in .init() }
 

@@ -1,6 +1,5 @@
 //  Drives the Raft core: passes a batch of inputs to it, takes one `Ready` for the whole batch, and
-//  dispatches that `Ready`. This is where writes are batched (Consensus.md). It has over 500
-//  lines because all inputs change the same private state.
+//  dispatches that `Ready`. This is where writes are batched (Consensus.md).
 
 import DequeModule
 import EtcdProto
@@ -26,17 +25,12 @@ package struct ConsensusRole: Role, ~Copyable {
     /// is set, no `Ready` is taken, because the change must be applied before further writes, votes
     /// and acknowledgements (Ordering.md, *membership barrier*).
     private var confChangeAwaited: LogIndex?
-    /// Proposals that wait for `takesProposals`, oldest first; at most `Limits.proposalQueueMax`.
-    private var held: Deque<Proposal> = []
-    private var heldBytes = 0
-    private var changes: MembershipProposals
-    /// Consecutive normal proposals of this run, which the core receives in one call.
-    private var batch: (data: [Bytes], ids: [UInt64]) = ([], [])
-    private var forwarded = ForwardedProposals()
+    private var proposals: ProposalAdmission
     private var reads: ReadIndexRounds
     private var lagging: LaggingFollowers
     private var replay: WALReplay
-    private let storedBytes: @Sendable () -> Int
+    private let stored: StoredMemory?
+    private var census: MemoryCensus
     /// The highest term of an append that this member has received.
     private var lastAppendTerm = Term(0)
     /// Whether this member is the only voter, which needs no votes of others to lead.
@@ -69,7 +63,8 @@ package struct ConsensusRole: Role, ~Copyable {
         learners = Set(confState.learners)
         startCommit = node.commit
         replay = WALReplay(omitted)
-        storedBytes = sensors.storedBytes
+        stored = sensors.memory
+        census = MemoryCensus(settings: settings, sensors: sensors, logger: logger)
         self.node = node
         nextTick = now.advanced(byMilliseconds: settings.tickMilliseconds)
         tickMonitor = LeaderTickMonitor(
@@ -78,7 +73,7 @@ package struct ConsensusRole: Role, ~Copyable {
         choice = LeaderChoice(settings: settings, sensors: sensors, status: status, now: now)
         lagging = LaggingFollowers(
             settings: settings, sensors: sensors, status: status, logger: logger)
-        changes = MembershipProposals(electionMilliseconds: settings.electionMilliseconds)
+        proposals = ProposalAdmission(settings: settings, sensors: sensors)
         reads = ReadIndexRounds(
             retryMilliseconds: settings.readRetryMilliseconds,
             firstContext: settings.firstReadContext)
@@ -95,23 +90,28 @@ package struct ConsensusRole: Role, ~Copyable {
     ) {
         node.abstains = status.abstains || node.hasLostEntries
         node.mayLeadAlone = status.mayLeadAlone
-        node.limitUncommitted(toBytes: waitingBytesMax)
+        proposals.bytesMax = settings.memory.clientBudget(beside: stored?.usedBytes ?? 0)
         for input in inputs {
             if case .propose(let proposal) = input, case .normal(let data) = proposal.payload {
-                take(proposal, data, now.monotonic, &outputs)
+                proposals.take(
+                    proposal, data, isOpen: takesProposals, node, now.monotonic, &outputs)
             } else {
                 // All other inputs keep their order relative to the proposals before them.
-                proposeBatch(&outputs)
+                proposals.proposeBatch(&node, &outputs)
                 take(input, now: now.monotonic, &outputs)
             }
         }
-        proposeBatch(&outputs)
+        proposals.proposeBatch(&node, &outputs)
         if now.monotonic >= nextTick { tick(now.monotonic, &outputs) }
         _ = releaseWaiting(now.monotonic, &outputs)
         drain(now.monotonic, &outputs)
         // The drain may have found the leader that held proposals need, or confirmed the ReadIndex
         // round that the next reads wait for. No other event would wake this role for them.
         if releaseWaiting(now.monotonic, &outputs) { drain(now.monotonic, &outputs) }
+        // The first clients arrive before the next tick.
+        if stored?.hasQuorumLimit == false, isCurrent {
+            census.publish(node.status, isCurrent: true)
+        }
         if let piece = replay.next(of: node) {
             compactLog()
             outputs.append(.readPiece(piece))
@@ -127,8 +127,9 @@ package struct ConsensusRole: Role, ~Copyable {
             || node.unappliedBytes >= settings.memory.unappliedBytes
     }
 
-    /// The most bytes of the entries that wait to be committed, or to be proposed.
-    private var waitingBytesMax: Int { settings.memory.clientBudget(beside: storedBytes()) }
+    /// Whether this member has a leader, and has applied all that it knew to be committed at
+    /// startup.
+    private var isCurrent: Bool { node.leader != .none && node.appliedIndex >= startCommit }
 
     /// Returns false if an append must be dropped; the leader sends its entries again. The first
     /// append of a term always passes. The response tells the new leader which entries to keep.
@@ -139,26 +140,19 @@ package struct ConsensusRole: Role, ~Copyable {
     private var takesProposals: Bool { node.takesProposals && !(node.isLeader && isBacklogFull) }
 
     private mutating func take(
-        _ proposal: Proposal, _ data: Bytes, _ now: Instant, _ outputs: inout [ConsensusOutput]
-    ) {
-        guard held.isEmpty, takesProposals, node.isLeader || now < proposal.expires,
-            proposal.forwarding == .allowed
-                || (node.isLeader && proposal.forwarding == .leaderOnly(node.term))
-        else { return hold(proposal, &outputs) }
-        batch.data.append(data)
-        batch.ids.append(proposal.id)
-    }
-
-    private mutating func take(
         _ input: ConsensusInput, now: Instant, _ outputs: inout [ConsensusOutput]
     ) {
         switch input {
         case .propose(let proposal):
-            hold(proposal, &outputs)
+            proposals.hold(proposal, node, &outputs)
         case .readBarrier(let id, let expires):
             reads.wait(id: id, expires: expires)
         case .messages(let messages):
             for message in messages {
+                if let notice = MemberNotice(message) {
+                    take(notice, from: message.from, &outputs)
+                    continue
+                }
                 choice.receive(message, leading: node.isLeader ? node.term : nil, at: now)
                 if message.kind == .propose {
                     take(forwarded: message, now, &outputs)
@@ -203,7 +197,7 @@ package struct ConsensusRole: Role, ~Copyable {
             node.reportUnreachable(id)
         case .peerRefused(let id):
             guard id == node.leader, choice.hasLeaderEnded(node.status) else { return }
-            forwarded.leaderRefused(term: node.term)
+            proposals.forwarded.leaderRefused(term: node.term)
             node.reportRefused(id)
         case .snapshotSent(let id, let succeeded):
             lagging.snapshotEnded(to: id, succeeded: succeeded)
@@ -216,6 +210,15 @@ package struct ConsensusRole: Role, ~Copyable {
             begin(choice.stop(node.status))
         case .promote(let learner, let proposal, let rejection):
             promote(learner, proposal, otherwise: rejection, &outputs)
+        }
+    }
+
+    private mutating func take(
+        _ notice: MemberNotice, from peer: MemberID, _ outputs: inout [ConsensusOutput]
+    ) {
+        switch notice {
+        case .memory(let report): census.receive(report, from: peer)
+        case .refusal(let ids): outputs.append(.failed(ids, .tooManyRequests))
         }
     }
 
@@ -261,7 +264,8 @@ package struct ConsensusRole: Role, ~Copyable {
 
     /// Proposes the promotion of a learner, or fails it with `rejection` if that is set. A learner
     /// that has less than 90% of the leader's entries is rejected: as a voter it would count for
-    /// the quorum, but could not acknowledge new entries for a while.
+    /// the quorum, but could not acknowledge new entries for a while. So is one whose full memory
+    /// would stop the writes.
     private mutating func promote(
         _ learner: MemberID, _ proposal: Proposal, otherwise rejection: ServerError?,
         _ outputs: inout [ConsensusOutput]
@@ -270,9 +274,11 @@ package struct ConsensusRole: Role, ~Copyable {
         guard node.isLeader else { return outputs.append(.failed([proposal.id], .notLeader)) }
         let leaderMatch = raft.progress.first { $0.id == raft.id }?.match ?? raft.lastIndex
         let match = raft.progress.first { $0.id == learner }?.match ?? 0
-        let isReady = Double(match.rawValue) >= Double(leaderMatch.rawValue) * 0.9
+        let isReady =
+            Double(match.rawValue) >= Double(leaderMatch.rawValue) * 0.9
+            && census.allowsPromotion(of: learner, raft)
         guard let error = isReady ? rejection : .learnerNotReady else {
-            return hold(proposal, &outputs)
+            return proposals.hold(proposal, node, &outputs)
         }
         metrics.promotionRejected(error.text)
         outputs.append(.failed([proposal.id], error))
@@ -281,6 +287,9 @@ package struct ConsensusRole: Role, ~Copyable {
     private mutating func tick(_ now: Instant, _ outputs: inout [ConsensusOutput]) {
         lateness.tick(now, leading: isSingleVoter ? [] : node.status.progress)
         node.tick()
+        let reports = census.tick(node.status, isCurrent: isCurrent)
+        if !reports.isEmpty { outputs.append(.send(reports)) }
+        choice.lacksMemory = census.lacksMemory
         let transfer = choice.tick(
             now, raft: node.status, candidates: node.transferCandidates,
             writes: writes.outstanding, isWALFull: isStorageFull)
@@ -327,47 +336,16 @@ package struct ConsensusRole: Role, ~Copyable {
         }
     }
 
-    private mutating func proposeBatch(_ outputs: inout [ConsensusOutput]) {
-        if batch.ids.isEmpty { return }
-        do throws(ProposalError) {
-            try node.propose(batch.data)
-            if !node.isLeader { forwarded.add(batch.ids, term: node.term) }
-        } catch {
-            outputs.append(.failed(batch.ids, ServerError(error)))
-        }
-        batch.data.removeAll(keepingCapacity: true)
-        batch.ids.removeAll(keepingCapacity: true)
-    }
-
-    /// Queues a proposal until the core can take it, or rejects it. Without a leader, a request
-    /// waits until there is one or until its timeout, as clients of etcd expect.
-    private mutating func hold(_ proposal: Proposal, _ outputs: inout [ConsensusOutput]) {
-        if proposal.forwarding != .allowed {
-            outputs.append(.failed([proposal.id], .notLeader))
-        } else if proposal.changesMembership {
-            if !changes.add(proposal) { outputs.append(.failed([proposal.id], .tooManyRequests)) }
-        } else if held.count >= Limits.proposalQueueMax
-            || heldBytes >= min(waitingBytesMax, Limits.backlogBytesMax)
-        {
-            outputs.append(.failed([proposal.id], .tooManyRequests))
-        } else {
-            held.append(proposal)
-            heldBytes += proposal.size
-        }
-    }
-
-    /// Passes a proposal that a follower has forwarded to the Raft core, or queues it. It must not
-    /// be dropped, because the follower waits for the result and does not send it again.
-    ///
-    /// The exception is a leader that was replaced while it was frozen. Its follower has given the
-    /// proposal up, and an old refresh of a v2 key would undo the newer ones.
+    /// Admits a proposal that a follower has forwarded, unless this member is a leader that was
+    /// replaced while it was frozen. Its follower has given the proposal up then, and an old
+    /// refresh of a v2 key would undo the newer ones.
     private mutating func take(
         forwarded message: Message, _ now: Instant, _ outputs: inout [ConsensusOutput]
     ) {
-        if !node.isLeader, tickMonitor.hasJustResumed(at: now) { return }
-        if takesProposals, !message.proposesConfChange { return node.step(message) }
-        let expires = now.advanced(byMilliseconds: Limits.requestTimeoutMilliseconds)
-        hold(Proposal(id: 0, payload: .forwarded(message), expires: expires), &outputs)
+        if !node.isLeader, tickMonitor.hasJustResumed(at: now) {
+            return proposals.refuse(message, &outputs)
+        }
+        proposals.take(forwarded: message, isOpen: takesProposals, &node, now, &outputs)
     }
 
     /// Passes waiting proposals and reads to the core if it can accept them. Returns true if there
@@ -375,9 +353,15 @@ package struct ConsensusRole: Role, ~Copyable {
     private mutating func releaseWaiting(_ now: Instant, _ outputs: inout [ConsensusOutput])
         -> Bool
     {
-        if held.isEmpty, changes.isEmpty, reads.isIdle { return false }
-        var releasesProposals = releaseHeld(now, &outputs)
-        while releaseChange(now, &outputs) { releasesProposals = true }
+        if proposals.isEmpty, reads.isIdle { return false }
+        proposals.dropExpired(now, &outputs)
+        var releasesProposals = takesProposals && proposals.releaseHeld(&node, &outputs)
+        while proposals.hasChanges, takesProposals,
+            case let successor = choice.successorBeforeRemoval(node.status),
+            proposals.releaseChange(&node, successor: successor, status, now, &outputs)
+        {
+            releasesProposals = true
+        }
         guard let context = reads.contextToRequest(now: now, hasLeader: status.leader != .none)
         else {
             return releasesProposals
@@ -385,48 +369,6 @@ package struct ConsensusRole: Role, ~Copyable {
         if reads.wasLate { lateness.noteLateRead(context) }
         node.readIndex(context: context)
         return true
-    }
-
-    /// Returns true if any proposal was passed to the core, even if the core rejected it.
-    private mutating func releaseHeld(_ now: Instant, _ outputs: inout [ConsensusOutput]) -> Bool {
-        while let first = held.first, first.expires <= now { heldBytes -= held.removeFirst().size }
-        guard !held.isEmpty, takesProposals else { return false }
-        while let proposal = held.popFirst() { pass(proposal, &outputs) }
-        heldBytes = 0
-        return true
-    }
-
-    /// Takes the next step for the waiting membership changes. Returns false if there is none.
-    private mutating func releaseChange(_ now: Instant, _ outputs: inout [ConsensusOutput]) -> Bool
-    {
-        guard !changes.isEmpty, takesProposals, !node.admitsConfChangeSoon else { return false }
-        let step = changes.next(
-            now, raft: node.status, hasAppliedInTerm: node.hasAppliedInTerm,
-            successor: choice.successorBeforeRemoval(node.status))
-        switch step {
-        case .propose(let proposal)?: pass(proposal, &outputs)
-        case .transferLeadership(let successor)?:
-            status.publish(partingTerm: node.term)
-            node.transferLeadership(to: successor)
-        case nil: return false
-        }
-        return true
-    }
-
-    private mutating func pass(_ proposal: Proposal, _ outputs: inout [ConsensusOutput]) {
-        do throws(ProposalError) {
-            switch proposal.payload {
-            case .normal(let data):
-                try node.propose([data])
-            case .confChange(let change):
-                try node.proposeConfChange(kind: .confChange, data: Bytes(change.encoded))
-            case .forwarded(let message):
-                node.step(message)
-            }
-            if !node.isLeader { forwarded.add([proposal.id], term: node.term) }
-        } catch {
-            outputs.append(.failed([proposal.id], ServerError(error)))
-        }
     }
 
     // MARK: Ready
@@ -501,7 +443,7 @@ package struct ConsensusRole: Role, ~Copyable {
         if let last = ready.committed.last {
             if last.kind != .normal { confChangeAwaited = last.index }
             outputs.append(.apply(ready.committed))
-            forwarded.failLost(before: last.term, &outputs)
+            proposals.forwarded.failLost(before: last.term, &outputs)
         }
     }
 
@@ -513,11 +455,5 @@ package struct ConsensusRole: Role, ~Copyable {
         case .conflictingLeader(_, let term): status.publish(conflictingTerm: term)
         default: break
         }
-    }
-}
-
-extension ServerError {
-    fileprivate init(_ error: ProposalError) {
-        self = if case .uncommittedBytesExceeded = error { .tooManyRequests } else { .noLeader }
     }
 }

@@ -17,6 +17,7 @@ struct LeaderChoice {
     enum Reason: String {
         case stop = "member is stopping"
         case fullDisk = "disk is full"
+        case fullMemory = "memory is full"
         case stall = "member has stalled"
         case slowDisk = "disk is slow"
         case outvoted = "a majority contradicts this member's data"
@@ -24,7 +25,7 @@ struct LeaderChoice {
         case ownPriority = "this member has a higher priority"
 
         var isFault: Bool {
-            self == .fullDisk || self == .stall || self == .slowDisk || self == .outvoted
+            [.fullDisk, .fullMemory, .stall, .slowDisk, .outvoted].contains(self)
         }
     }
 
@@ -36,6 +37,9 @@ struct LeaderChoice {
     /// transfers its leadership.
     private static let episodeMilliseconds: UInt64 = 30_000
     private static let backOffSeconds: UInt64 = 600
+
+    /// `MemoryCensus.lacksMemory`, which the caller sets before each tick.
+    var lacksMemory = false
 
     private let settings: ConsensusRole.Settings
     private let sensors: ConsensusRole.Sensors
@@ -201,12 +205,13 @@ struct LeaderChoice {
         if isStopping { return attempt(.stop, raft) { _ in true } }
         if isWALFull { return attempt(.fullDisk, raft) { candidates.contains($0.id) } }
         if let transfer = transferForStall(now, raft, among: candidates) { return transfer }
-        if status.isOutvoted { return transferForData(now, raft) }
+        if status.isOutvoted { return transferToReady(.outvoted, now, raft) }
         guard endsPeriod, settings.changesLeaderProactively else { return nil }
         // If the successor needs this member's vote, the vote must reach the disk in time.
         let ready = followers.count { isReady($0, raft) }
         let needsOwnVote = ready <= raft.confState.voters.count / 2
         if needsOwnVote, (disk.writes.milliseconds ?? 0) > election / 2 { return nil }
+        if lacksMemory { return transferToReady(.fullMemory, now, raft) }
         return transferForSlowDisk(now, raft) ?? transferForPriority(now, raft)
     }
 
@@ -257,12 +262,13 @@ struct LeaderChoice {
             health: status.health(at: now, stallMilliseconds: election)
                 .union(stalls.isRestoring ? .restoring : []),
             callers: UInt8(clamping: links.count(where: \.inbound)),
-            backOffSeconds: UInt16(backOffEnd.nanoseconds(since: now) / 1_000_000_000))
+            backOffSeconds: UInt16(backOffEnd.nanoseconds(since: now) / 1_000_000_000),
+            lacksMemory: lacksMemory)
         let slow = disk.slowMilliseconds(at: now)
         let isOneWay = links.contains { $0.inbound != $0.outbound }
         if !candidacy.isHealthy || slow > 0 || isOneWay { leader?.stableSince = now }
 
-        let hasHealthyLeader = leader.map { ($0.stated ?? .standard).isHealthy } ?? false
+        let hasHealthyLeader = leader.map { ($0.stated ?? .standard).health.isEmpty } ?? false
         status.publish(
             hasApplyStalled: hasHealthyLeader && !isWALFull && stalls.isApplyOverdue(now: now))
         let waited = now.nanoseconds(since: oldestWrite ?? now) / 1_000_000
@@ -353,7 +359,7 @@ struct LeaderChoice {
         let isOverdue = stalls.hasLedWithoutApplying(for: stalls.requestMilliseconds, now: now)
         let better = followers.filter { follower in
             let isStable = now >= follower.stableSince.advanced(byMilliseconds: patience)
-            return candidates.contains(follower.id) && follower.candidacy.isHealthy
+            return candidates.contains(follower.id) && follower.candidacy.health.isEmpty
                 && isReachable(follower) && (isOverdue || (follower.stated != nil && isStable))
         }.map(\.id)
         return attempt(.stall, raft) { better.contains($0.id) }
@@ -368,10 +374,12 @@ struct LeaderChoice {
         return (best.id, .slowDisk)
     }
 
-    private mutating func transferForData(_ now: Instant, _ raft: RaftStatus) -> Transfer? {
+    private mutating func transferToReady(_ reason: Reason, _ now: Instant, _ raft: RaftStatus)
+        -> Transfer?
+    {
         let ready = followers.filter { isReady($0, raft) }.map(\.id)
         guard now >= nextSlowAttempt,
-            let transfer = attempt(.outvoted, raft, where: { ready.contains($0.id) })
+            let transfer = attempt(reason, raft, where: { ready.contains($0.id) })
         else { return nil }
         delayNextAttempt(now)
         return transfer

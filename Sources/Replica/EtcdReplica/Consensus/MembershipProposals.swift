@@ -37,6 +37,14 @@ struct MembershipProposals {
         return true
     }
 
+    /// Removes and returns the proposals at the front whose time is over.
+    mutating func removeExpired(_ now: Instant) -> [Proposal] {
+        let expired = Array(waiting.prefix { $0.expires <= now })
+        waiting.removeFirst(expired.count)
+        if !expired.isEmpty { transfer = nil }
+        return expired
+    }
+
     /// Returns what to do next; `nil` to wait. Call it only while the core takes proposals.
     ///
     /// - Parameters:
@@ -46,10 +54,6 @@ struct MembershipProposals {
     mutating func next(
         _ now: Instant, raft: RaftStatus, hasAppliedInTerm: Bool, successor: MemberID?
     ) -> Step? {
-        while let first = waiting.first, first.expires <= now {
-            waiting.removeFirst()
-            transfer = nil
-        }
         guard let first = waiting.first else { return nil }
         // The core would drop a change that follows an uncommitted removal, so such a change waits.
         // But a second removal is passed on and dropped, as in etcd: each removal was validated

@@ -21,9 +21,9 @@ final class QuotaCheck: Sendable {
     private var v3: V3ReadState { replica.v3 }
 
     /// Returns false, and raises the alarm, if a request of `cost` bytes exceeds the quota. Also
-    /// returns false while the memory is full, for which the apply role raises the alarm.
+    /// returns false while no quorum has the memory, for which the apply role raises the alarm.
     func admits(cost: Int) -> Bool {
-        if v3.memory.isFull { return false }
+        if v3.memory.refusesData { return false }
         if v3.quota.admits(cost: cost, inUse: v3.usedBytes) { return true }
         raiseNoSpace()
         return false

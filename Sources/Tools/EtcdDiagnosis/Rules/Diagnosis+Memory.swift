@@ -5,12 +5,20 @@ import EtcdToolSupport
 import RuntimeCore
 
 extension Diagnosis {
-    /// Reports a member whose stored data is near its share of the memory, before it refuses any.
+    /// Reports a member whose stored data is near or beyond its share of the memory, while it has
+    /// raised no alarm.
     static let fullMemory: Rule = { measured in
         measured.members.compactMap { member in
             guard let memory = StoredMemoryReading(member), memory.share >= 0.8,
                 !lacksMemory(member.id, measured)
             else { return nil }
+            if memory.share > 1 {
+                return Finding(
+                    .problem, "memory-full",
+                    "\(member.title) may run out of memory, because the stored data has filled it",
+                    evidence: memory.text + "; writes go on while a quorum has room",
+                    step: memory.step, next: memory.next(measured))
+            }
             return Finding(
                 memory.share >= 0.95 ? .problem : .warning, "memory-low",
                 "the stored data has almost filled the memory of \(member.title)",
@@ -32,8 +40,8 @@ extension Diagnosis {
         return Finding(
             .problem, "no-memory",
             "writes fail: the stored data has filled the memory of \(measured.title(of: id))",
-            evidence: "alarm NOSPACE"
-                + (memory.map { ", which ends below 90 %; \($0.text)" } ?? ""),
+            evidence: "alarm NOSPACE, which ends when a quorum is up and below 90 %"
+                + (memory.map { "; \($0.text)" } ?? ""),
             step: memory?.step ?? "start that member, or remove it; see space.md",
             next: memory?.next(measured) ?? .client("member list"))
     }
