@@ -18,8 +18,8 @@ seeds() {
     # etcd-sim accepts seeds below 2^32, and RANDOM is below 2^15.
     local first=$((10 ** 9 + RANDOM * 10 ** 5)) count=0 end=$((SECONDS + share))
     while ((SECONDS < end)); do
-        ran="$((count + 100)) seeds from $first, also with --corruption and --operator"
-        for mode in "" --corruption --operator; do
+        ran="$((count + 100)) seeds from $first, also with --corruption, --operator and --memory"
+        for mode in "" --corruption --operator --memory; do
             .build/release/etcd-sim --workers "$(nproc)" ${mode:+"$mode"} --seeds 100 --first $((first + count)) ||
                 return
         done

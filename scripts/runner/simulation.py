@@ -7,7 +7,7 @@ import commands
 
 PROGRAM = ".build/release/etcd-sim"
 RUNS = ["--mutations --seeds 150", "--found-bugs --seeds 40", "--seeds 300", "--corruption --seeds 200",
-        "--operator --seeds 200", "--disk-year --seeds 4"]
+        "--operator --seeds 200", "--memory --seeds 50", "--disk-year --seeds 4"]
 # A run takes a minute, and several beside a build on a slow machine, unless a seed hangs.
 RUN_SECONDS = 900
 

@@ -24,6 +24,13 @@ struct SimulationTests {
         #expect(first.digest == second.digest)
     }
 
+    @Test("a run with unequal memory violates no guarantee, and can be repeated")
+    func memorySeed() {
+        let (first, second) = (MemorySimulation.run(seed: 1), MemorySimulation.run(seed: 1))
+        #expect(first.violation == nil && first.answered > 0)
+        #expect(first.digest == second.digest)
+    }
+
     @Test(
         "a corruption check names the member whose data differs", arguments: 1...4,
         Divergence.Check.allCases)

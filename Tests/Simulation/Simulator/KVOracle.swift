@@ -48,6 +48,8 @@ struct KVOracle {
     private(set) var earliestEnds: [Int64: UInt64] = [:]
     private var hashes: [HashPlace: (response: HashKVResponse, member: Int)] = [:]
     private(set) var leasesExpired = 0
+    /// The members whose alarm NOSPACE is active.
+    private var withoutSpace: Set<UInt64> = []
     /// The number of entries that could store remaining TTLs: checkpoints, and etcd-swift's own
     /// records.
     private(set) var leaseRecords = 0
@@ -83,6 +85,10 @@ struct KVOracle {
         case .leaseRevoke(let revoke): try checkEnd(revoke.id, request.id, now)
         case .range where request.kind == LineageChange.comparison.request: break
         case .leaseCheckpoint, .range: leaseRecords += 1
+        case .alarm(let alarm) where alarm.alarm == .nospace:
+            if alarm.action == .activate { withoutSpace.insert(alarm.memberID) }
+            if alarm.action == .deactivate { withoutSpace.remove(alarm.memberID) }
+        case .put where !withoutSpace.isEmpty: return
         default: break
         }
         guard let answer = answer(to: request) else { return }

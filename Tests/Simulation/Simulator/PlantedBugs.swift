@@ -36,6 +36,12 @@ extension SimulatedCluster {
     /// Plants bugs in a message between members.
     func sabotage(_ message: Message) -> Message {
         var message = message
+        if plan.mutation == .hidesRoom || plan.mutation == .inventsRoom,
+            message.kind == .heartbeatResponse, message.term == 0, !message.reject
+        {
+            message.index = LogIndex(plan.mutation == .hidesRoom ? 1 : 1 << 40)
+            message.commit = message.index
+        }
         guard plan.mutation == .forgetsOutages || plan.mutation == .inventsOutages,
             message.kind == .heartbeat, let known = try? V2Outages(decoding: message.outages)
         else { return message }

@@ -214,6 +214,8 @@ final class SimulatedMember {
     var process: Process?
     /// The index of the newest snapshot on the disk.
     var diskSnapshot: LogIndex = 0
+    /// The memory for stored data at the next startup. Only `MemorySimulation` limits it.
+    var storedBytesMax = Int.max
     /// How long the member takes to restore a received snapshot.
     var restoreSeconds: UInt64 = 0
     /// The number of snapshots that leaders have sent to this machine, by their terms.
@@ -412,8 +414,7 @@ final class SimulatedMember {
             commitMilliseconds: plan.kv.commitMilliseconds,
             commitOperations: plan.kv.commitOperations,
             freeBytesMax: plan.kv.shrinks ? 0 : Limits.databaseFreeBytesMax, memory: memory)
-        // The models know no NOSPACE alarm that the memory has caused.
-        settings.storedBytesMax = .max
+        settings.storedBytesMax = storedBytesMax
         settings.indexSaveMilliseconds = plan.kv.indexSaveMilliseconds
         settings.indexChangesMin = plan.kv.indexChangesMin
         settings.indexStepBytes = 100

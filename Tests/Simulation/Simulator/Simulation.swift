@@ -65,6 +65,9 @@ package struct Simulation {
         if mutation == .reusesLastOffer || mutation == .offersOneID {
             return OperatorSimulation.run(seed: seed, mutation: mutation, isVerbose: isVerbose)
         }
+        if mutation == .hidesRoom || mutation == .inventsRoom {
+            return MemorySimulation.run(seed: seed, mutation: mutation, isVerbose: isVerbose)
+        }
         var violation: String?
         var simulation: Simulation?
         do {

@@ -85,6 +85,10 @@ package enum Mutation: String, Sendable, CaseIterable {
     /// Heartbeats do not say until when the leader has served, so each election holds v2 keys for a
     /// minute.
     case inventsOutages
+    /// Members report no room for stored data, so one full voter raises the alarm.
+    case hidesRoom
+    /// Members report unlimited room for stored data, so a full quorum raises no alarm.
+    case inventsRoom
 }
 
 /// The v3 part of a run. Most options are disabled in most runs.

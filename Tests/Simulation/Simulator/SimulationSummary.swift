@@ -40,6 +40,8 @@ package struct SimulationSummary: Sendable {
         if kind == .operator {
             rows.append(("\(limits)", "seeds that ended at a documented limit"))
             rows.append(("\(answered)", "acknowledged writes"))
+        } else if kind == .memory {
+            rows.append(("\(answered)", "answered requests"))
         } else {
             rows.append(("\(answered)", "answered requests"))
             rows.append(("\(committed)", "committed entries"))

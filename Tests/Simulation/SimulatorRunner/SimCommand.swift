@@ -8,10 +8,11 @@ struct SimOptions {
     static let usage = """
         usage: etcd-sim [--seed N | --seeds COUNT [--first N]] [--workers N] [--verbose]
                         [--until-violation]
-                        [--corruption | --operator | --bug NAME | --found-bugs |
+                        [--corruption | --operator | --memory | --bug NAME | --found-bugs |
                          --mutation NAME | --mutations | --disk-year]
           --corruption             corrupts fsynced data, which the members must repair
           --operator               makes the mistakes of operators, and follows the advice
+          --memory                 gives members unequal memory, and checks the alarm NOSPACE
           --disk-year              runs a year of backups on a disk that others use, too
           --bug, --found-bugs      runs the seeds with the plan of a found bug, or of each one
           --mutation, --mutations  plants a bug; or each one, which one of the seeds must find
@@ -55,6 +56,7 @@ struct SimOptions {
                 mutation = value
             case "--corruption": kind = .corruption
             case "--operator": kind = .operator
+            case "--memory": kind = .memory
             case "--disk-year": runsDiskYears = true
             case "--found-bugs": bugs = FoundBug.allCases
             case "--mutations": triesMutations = true
@@ -113,6 +115,9 @@ enum SimCommand {
         await forEach(options.seeds, workers: options.workers) { seed in
             if options.kind == .operator {
                 return OperatorSimulation.run(seed: seed, isVerbose: options.isVerbose)
+            }
+            if options.kind == .memory {
+                return MemorySimulation.run(seed: seed, isVerbose: options.isVerbose)
             }
             return Simulation.run(
                 seed: seed, mutation: options.mutation, bug: bug,

@@ -96,6 +96,11 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case recoveryByItself = "clusters that recovered by themselves"
     case followedStep = "pieces of advice that the operator followed"
 
+    case fullMinority = "full minorities that stopped no writes"
+    case quorumWithoutMemory = "quorums without memory"
+    case endedAlarm = "alarms that ended"
+    case rejectedPromotion = "rejected promotions"
+
     /// Returns the occurrences that runs of this kind must have.
     package static func all(of kind: RunKind) -> [Occurrence] {
         let (ordinary, rest) = (
@@ -104,7 +109,8 @@ package enum Occurrence: String, Sendable, CaseIterable {
         return switch kind {
         case .ordinary: Array(ordinary)
         case .corruption: Array(rest.prefix { $0 != .missingVolume })
-        case .operator: Array(rest.drop { $0 != .missingVolume })
+        case .operator: Array(rest.drop { $0 != .missingVolume }.prefix { $0 != .fullMinority })
+        case .memory: Array(rest.drop { $0 != .fullMinority })
         }
     }
 }
@@ -114,6 +120,7 @@ package enum RunKind: String, Sendable {
     case ordinary = ""
     case corruption = "--corruption"
     case `operator` = "--operator"
+    case memory = "--memory"
 }
 
 /// How often each `Occurrence` has happened.
