@@ -30,11 +30,11 @@ package enum V2KeysEntry: Sendable, Hashable {
     /// Reject v2 writes until the next `content` entry. Clients receive the reason. If no copy is
     /// current, the leader sets `chosen`: the copies with that digest become the current ones.
     case suspend(reason: String, chosen: Digest? = nil)
-    /// Accept requests again, on the members whose current copy has the `digest`. It is ignored
-    /// unless the Raft entry has the `term` in which the leader took that digest.
+    /// Accept requests again, on the members whose current copy has the checksum of `digest`. It is
+    /// ignored unless the Raft entry has the `term` in which the leader took that digest.
     ///
     /// `store` is empty. In an older WAL it is the leader's compressed store, which
-    /// replaces the other copies.
+    /// replaces the copies with another digest.
     case content(store: Bytes, term: Term, digest: Digest? = nil)
 
     package init(decoding bytes: Bytes) throws(ProtobufError) {

@@ -53,6 +53,19 @@ extension V2State {
         return .success(cluster)
     }
 
+    /// Has peers told of the copy in the database until the apply role has loaded it, if the
+    /// snapshot had no keys. Call it at startup, before peers can ask.
+    package func expectCopy(in backend: Backend) {
+        guard case let present = status, !present.isCurrent,
+            var saved = try? SavedV2Keys.status(in: backend)
+        else { return }
+        if saved.index < present.index || saved.index > DatabaseRecords.appliedIndex(in: backend) {
+            saved.outdate()
+            saved.lastChange = min(saved.lastChange, present.index)
+        }
+        publish(loading: saved)
+    }
+
     /// Frees the clients' keys before other ones are read, because there may be no memory for both.
     /// Until then, this member has no current copy, and the oldest of all.
     package func releaseKeys() {

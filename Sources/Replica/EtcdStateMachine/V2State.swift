@@ -31,6 +31,7 @@ package final class V2State: Sendable {
     private let keysEntry = Atomic<UInt64>(0)
     private let recordsChange = Atomic<UInt64>(0)
     private let usersChange = Atomic<UInt64>(0)
+    private let loading = Locked<V2KeysStatus?>(nil)
     private let lastExpiry = Locked<WallTime?>(nil)
     private let unreadable = Atomic<Bool>(false)
     private let lowered = Atomic<Bool>(false)
@@ -51,6 +52,11 @@ package final class V2State: Sendable {
     package var mode: V2KeysMode { isWritable ? .writable : .suspended }
     package var isCurrent: Bool { status.isCurrent }
     package var lastChange: LogIndex { status.lastChange }
+
+    /// What peers are told. While a start loads the copy in the database, it is the status of that
+    /// copy, because a leader would otherwise choose a worse one.
+    package var reportedStatus: V2KeysStatus { loading.withLock { $0 } ?? status }
+    package func publish(loading saved: V2KeysStatus?) { loading.withLock { $0 = saved } }
 
     /// The index of the last entry with a bare v2 request (etcd's original format), which etcd 3.6
     /// and later cannot read.
@@ -157,17 +163,6 @@ package final class V2State: Sendable {
     }
     /// The same, also for outdated keys.
     package var digestOfAnyCopy: V2KeysEntry.Digest { content.read { $0.digest } }
-
-    /// Returns whether this is the copy of which the leader has taken `digest`, while the keys were
-    /// read-only. Changes of the membership may have raised the index of a current copy since.
-    func matches(_ digest: V2KeysEntry.Digest) -> Bool {
-        content.read {
-            let own = $0.digest
-            return own == digest
-                || $0.status.isCurrent && own.checksum == digest.checksum
-                    && own.storeIndex > digest.storeIndex
-        }
-    }
 
     /// Returns whether a write to `path` would create so many parent directories that its cost is
     /// out of proportion to its size.

@@ -253,7 +253,7 @@ private struct SavedStoreReader {
 
     private mutating func events() throws(V2FormatError) -> [V2Event?] {
         var events: [V2Event?] = []
-        var bytes = 0
+        var (bytes, lastOmitted) = (0, UInt64(0))
         guard try json.beginArray() else { return events }
         while true {
             switch try json.next(expecting: "{") {
@@ -263,6 +263,11 @@ private struct SavedStoreReader {
             default: throw json.error("no {")
             }
             bytes += events.last??.savedBytes ?? 0
+            // In a ring that has wrapped around, older events follow the omitted ones.
+            if let event = events.last ?? nil, event.node.modifiedIndex < lastOmitted {
+                bytes -= events[events.count - 1].take()?.savedBytes ?? 0
+                omittedEvents += 1
+            }
             while bytes > historyBytesMax {
                 // The front of the ring is not known yet, but its oldest events have low indexes.
                 let held = events.indices.compactMap { slot in
@@ -270,6 +275,7 @@ private struct SavedStoreReader {
                 }
                 guard held.count > 1, let oldest = held.min(by: <) else { break }
                 bytes -= events[oldest.slot].take()?.savedBytes ?? 0
+                lastOmitted = oldest.index
                 omittedEvents += 1
             }
         }

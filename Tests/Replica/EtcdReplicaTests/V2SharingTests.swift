@@ -160,6 +160,29 @@ struct V2SharingTests {
         #expect(other.state.isWritable)
     }
 
+    @Test("a copy that lacks changes of the membership, as in a tool, takes the writes after it")
+    mutating func resumeInTool() throws {
+        var tool = V2Member()
+        try commit(.suspend)
+        tool.apply(leader.log)
+        try commit(.version37)
+        let entry = proposal(for: .resume)
+        tool.apply(try #require(entry), .put("late", "1"))
+        #expect(tool.value("late") == "1")
+    }
+
+    @Test("peers are told of the saved copy while a start loads it")
+    mutating func loading() throws {
+        leader.send(.stop)
+        let backend = try Backend.open("/data/member/snap/db", in: leader.fixture.disk)
+        defer { backend.close() }
+        let state = V2State()
+        state.updateStatus { $0.outdate() }
+        state.expectCopy(in: backend)
+        #expect(!state.isCurrent && state.reportedStatus.isCurrent)
+        #expect(state.reportedStatus.lastChange == 5)
+    }
+
     @Test("a chosen copy stays read-only, and outdates all others")
     mutating func choice() throws {
         other.state.updateStatus { $0.isCurrent = true }

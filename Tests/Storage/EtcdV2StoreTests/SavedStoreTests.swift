@@ -46,16 +46,20 @@ struct SavedStoreTests {
         #expect(throws: V2Error.self) { try store.read("/ttl/dir/inner") }
     }
 
-    @Test("a saved history is cut to its share while it is read", arguments: [20, 1_000, 1_234])
-    func longHistory(changes: Int) throws {
+    @Test("a saved history is cut to its share while it is read", arguments: 1...8)
+    func longHistory(seed: Int) throws {
+        var random = RandomSource(seed: UInt64(seed))
         let store = V2Store()
-        _ = try store.put("/large", String(repeating: "v", count: 4 << 20))
-        for change in 0..<changes {
-            _ = try store.put("/a", "\(change)" + String(repeating: "v", count: 200))
+        for _ in 0..<random.below(1_600) {
+            let size = random.below(random.oneIn(40) ? 6_000 : 20)
+            _ = try store.put("/a", String(repeating: "v", count: size))
         }
-        let (saved, memory) = (LongBytes(Bytes(store.save())), MemoryShares(memoryBytes: 500_000))
-        let expected = V2Store(try V2Image(saved: saved), memory: memory)
-        #expect(try V2Image(saved: saved, memory: memory).save() == expected.save())
+        let saved = LongBytes(Bytes(store.save()))
+        for memory in [300_000, 900_000, 2_000_000].map({ MemoryShares(memoryBytes: $0) }) {
+            let expected = V2Store(try V2Image(saved: saved), memory: memory)
+            let cut = V2Store(try V2Image(saved: saved, memory: memory), memory: memory)
+            #expect(cut.save() == expected.save())
+        }
     }
 
     @Test("history is saved, and refreshes stay invisible in it")

@@ -43,6 +43,7 @@ extension MemberStorage {
             snapshot: opened.snapshotMetadata, committed: opened.committed, cluster: cluster,
             tokens: tokens, release: release)
         if !isRestored { _ = try Bootstrap.restoreState(of: opened, into: v2State) }
+        v2State.expectCopy(in: database.backend)
         let applied = DatabaseRecords.membership(in: database.backend, otherwise: cluster)
         try ReleaseCheck.run(
             database, applied, own: release, newest: config.serverVersion, logger: logger)

@@ -201,7 +201,8 @@ struct MemberStart: AdmissionHost {
                 localPeerURLs: config.initialAdvertisePeerURLs.map(\.text),
                 serverVersion: member.release, programVersion: ProgramVersion.own,
                 v2Keys: {
-                    V2KeysCopy(lastChange: v2State.lastChange, isCurrent: v2State.isCurrent)
+                    let keys = v2State.reportedStatus
+                    return V2KeysCopy(lastChange: keys.lastChange, isCurrent: keys.isCurrent)
                 }, lineage: { [v3 = member.v3] in v3.lineageID }),
             members: replica.members, client: client, loop: loops.raft.next(),
             probeLoop: loops.peers.next(), clock: clock,

@@ -205,7 +205,7 @@ package struct ApplyRole: Role {
         v3.backend.views.corruption.map { "the database is corrupted: \($0)" }
     }
 
-    /// Runs the maintenance that is due: v2 keys, compaction, watches and database state.commits.
+    /// Runs the maintenance that is due: v2 keys, compaction, watches and database commits.
     private mutating func maintain(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         let wasSaving = v2.records.isSaving
         v2.step()
@@ -293,7 +293,10 @@ package struct ApplyRole: Role {
                 state.failUnlessFull(error, &outputs)
             }
         case .shareV2Keys(let task):
-            if state.isRunning, !v2.isReplaying { v2Sharing.run(task, now.monotonic, &outputs) }
+            // A chosen copy is durable once its snapshot has been saved.
+            guard state.isRunning, !v2.isReplaying, task != .resume || !snapshots.schedule.isForced
+            else { return }
+            v2Sharing.run(task, now.monotonic, &outputs)
         case .v2KeysEncoded(let result, let members):
             v2Sharing.finishEncoding(result, for: members, now.monotonic, &outputs)
         case .v2KeysReceived(let message):
@@ -373,7 +376,7 @@ package struct ApplyRole: Role {
             case .v2KeysChosen:
                 // The chosen keys must become durable, and no backup before them leads to them.
                 snapshots.schedule.force()
-                if entry.index > v3.appliedIndex { isArchiveInterrupted = true }
+                isArchiveInterrupted = true
             case .membership(let change, let effect):
                 outputs.append(.consensus(.confChangeApplied(change, index: entry.index)))
                 switch effect {

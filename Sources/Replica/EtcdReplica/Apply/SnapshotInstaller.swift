@@ -58,6 +58,8 @@ struct SnapshotInstaller {
             let reason = "database of snapshot \(metadata.index): \(error)"
             return state.fail(reason, topic: AdviceTopic(of: error), &outputs)
         }
+        // A copy that is not current for a moment must not be taken for a lost one.
+        replica.v2State.publish(loading: replica.v2State.status)
         let cluster: Cluster
         do throws(RestoreError) {
             cluster = try restoreV2Store(of: snapshot, &replies)

@@ -49,6 +49,7 @@ final class V2Copy {
         ignoredIndex = 0
         received = nil
         reopenRecords()
+        defer { keys.publish(loading: nil) }
         do {
             let saved = try SavedV2Keys.status(in: v3.backend)
             if keys.followsFromLog(beside: v3.backend) {

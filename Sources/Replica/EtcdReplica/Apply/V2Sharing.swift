@@ -22,14 +22,15 @@ package struct V2Sharing {
     }
 
     /// A member gets no further copy for this time, in which it can report that it has one, and for
-    /// a second more for each `bytesPerSecond` of the store.
+    /// a second more for each `bytesPerSecond` of the store. The pause doubles while attempts fail.
     private static let pauseMilliseconds: UInt64 = 5_000
     private static let bytesPerSecond = 4 << 20
+    private static let pauseFactorMax: UInt64 = 16
 
     private let state: AppliedState
     private let replica: Replica
     private var isEncoding = false
-    private var pauses: [MemberID: Instant] = [:]
+    private var pauses: [MemberID: (end: Instant, factor: UInt64)] = [:]
     /// The attempt to resume. It ends when it has failed, and when its entry has been applied or
     /// can no longer be committed.
     private var attempt: (term: Term, lastChange: LogIndex, id: UInt64)?
@@ -45,7 +46,7 @@ package struct V2Sharing {
         let keys = replica.v2State.status
         switch task {
         case .send(let members) where keys.isCurrent:
-            encode(for: members.filter { pauses[$0] ?? now <= now }, &outputs)
+            encode(for: members.filter { pauses[$0]?.end ?? now <= now }, &outputs)
         case .choose where !keys.isCurrent:
             let entry = V2KeysEntry.suspend(
                 reason: "no member had a current copy of them",
@@ -105,9 +106,12 @@ package struct V2Sharing {
     ) {
         isEncoding = false
         let seconds = UInt64(replica.v2State.savedBytes / Self.bytesPerSecond)
-        pauses = pauses.filter { $0.value > now }
+        let pause = Self.pauseMilliseconds + 1_000 * seconds
+        // If an attempt has failed, the next one follows soon after its pause.
+        pauses = pauses.filter { $0.value.end.advanced(byMilliseconds: 2 * pause) > now }
         for member in members {
-            pauses[member] = now.advanced(byMilliseconds: Self.pauseMilliseconds + 1_000 * seconds)
+            let factor = min(pauses[member].map { 2 * $0.factor } ?? 1, Self.pauseFactorMax)
+            pauses[member] = (now.advanced(byMilliseconds: factor * pause), factor)
         }
         switch result {
         case .success(let keys):

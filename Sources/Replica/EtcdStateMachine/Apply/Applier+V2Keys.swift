@@ -62,7 +62,7 @@ extension Applier {
                 v2State.updateStatus { $0.suspension = reason }
             }
             guard let chosen else { break }
-            if v2State.matches(chosen) {
+            if chosen == v2State.digestOfAnyCopy {
                 keep(suspension: reason)
             } else {
                 v2State.updateStatus { $0.isCurrent = false }
@@ -70,7 +70,10 @@ extension Applier {
             return .v2KeysChosen
         // In another term, requests may have been applied since the digest was taken.
         case .content(let store, entry.term, let digest):
-            if let digest, v2State.isCurrent, v2State.matches(digest) {
+            // Changes of the membership raise the store index while the keys are read-only.
+            if let own = v2State.digest, let digest,
+                store.isEmpty ? own.checksum == digest.checksum : own == digest
+            {
                 keep()
             } else if let image = store.isEmpty ? nil : read(compressed: store) {
                 keep(image)

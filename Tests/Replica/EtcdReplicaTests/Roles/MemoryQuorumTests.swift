@@ -57,7 +57,7 @@ struct MemoryQuorumTests {
                     alarms: views.alarms, auth: views.auth, quota: views.quota, memory: memory),
                 members: MemberDirectory(localID: 1, clusterID: 1, cluster: cluster),
                 settings: ApplyRole.Settings(
-                    snapshotCount: 1, maxLearners: 1, name: "", clientURLs: [],
+                    maxLearners: 1, name: "", clientURLs: [],
                     electionMilliseconds: 1_000), logger: logger)
             var node = RawNode(
                 configuration: RaftConfiguration(id: 1), random: RandomSource(seed: 1),
