@@ -14,7 +14,7 @@ package struct Listeners: Sendable {
     package enum Memory {
         /// The budget of the process's clients.
         case clients(MemoryBudget)
-        /// Room for one message of the maximum size, plus ordinary traffic. It is apart from the
+        /// Room for one message of the maximum size, if the memory permits. It is apart from the
         /// clients' budget, and does not limit peers that have shown a trusted certificate.
         case peers
         /// A share apart from the clients' budget, so that no load of clients stops health checks.
@@ -24,7 +24,12 @@ package struct Listeners: Sendable {
         fileprivate func makeBudget() -> MemoryBudget {
             switch self {
             case .clients(let budget): budget
-            case .peers: MemoryBudget(limit: (Limits.peerMessageBytesMax + 64 << 20) / 2)
+            case .peers:
+                // Real peers hold only the entries in flight, which have a share.
+                MemoryBudget(
+                    limit: min(
+                        (Limits.peerMessageBytesMax + 64 << 20) / 2,
+                        AvailableMemory.shares().memoryBytes / 8))
             case .metrics:
                 MemoryBudget(
                     limit: max(Limits.batchBytesMin, AvailableMemory.shares().metricsBytes / 2))

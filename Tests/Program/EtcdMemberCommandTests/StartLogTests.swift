@@ -9,11 +9,11 @@ import Testing
 @testable import EtcdLogging
 @testable import EtcdMemberCommand
 
-private final class LastLine: LogDestination {
+private final class FirstLine: LogDestination {
     let text = Locked("")
 
     func write(_ line: [UInt8], level: Logger.Level) {
-        text.withLock { $0 = String(decoding: line, as: UTF8.self) }
+        text.withLock { if $0.isEmpty { $0 = String(decoding: line, as: UTF8.self) } }
     }
 }
 
@@ -30,14 +30,14 @@ struct StartLogTests {
             Issue.record("\(outcome)")
             return
         }
-        let last = LastLine()
-        let sink = LogSink([last], level: .info)
+        let first = FirstLine()
+        let sink = LogSink([first], level: .info)
         StartLog.starting(
             config, isInitialized: false,
             logger: Logger(label: "") { _ in
                 EtcdLogHandler(sink: sink, isJSON: true, clock: ManualClock())
             })
-        let line = last.text.withLock { $0 }
+        let line = first.text.withLock { $0 }
         for field in [
             #""msg":"starting an etcd server""#, #""snapshot-catchup-entries":1000"#,
             #""v2-deprecation":"write-only""#, #""pre-vote":false"#, #""feature-gates":"""#,

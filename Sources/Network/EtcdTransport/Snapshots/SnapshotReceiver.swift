@@ -160,8 +160,9 @@ final class SnapshotReceiver: HTTPBodySink {
             if case .success = result { self.writer = nil }
             self.missingBytes = nil
             self.take(result)
-            self.beginDatabase().cascade(to: done)
+            let accepted = self.beginDatabase()
             if self.hasEnded { self.complete() }
+            accepted.cascade(to: done)
         }
         return done.futureResult
     }

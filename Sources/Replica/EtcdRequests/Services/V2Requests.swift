@@ -128,11 +128,12 @@ package final class V2Requests: Sendable {
     /// for it by a suspension.
     private func findCopy(_ own: V2KeysStatus, leads: Bool) {
         let isNeeded = wereWritten || own.suspension != nil
-        guard isNeeded || replica.configuration.servesV2 else { return }
+        guard isNeeded || replica.configuration.servesV2 && names(ofMembersWith: .unknown) == nil
+        else { return }
         if leads, let best = bestCopy(own) {
             guard best == members.localID else { return proposer.transferLeadership(to: best) }
             _ = apply.post(.shareV2Keys(.choose))
-        } else if !leads, !isNeeded, names(ofMembersWith: .unknown) == nil {
+        } else if !leads, !isNeeded {
             proposer.proposeInternal(.v2Keys(.suspend(reason: "a member has no copy of them")))
         }
     }
