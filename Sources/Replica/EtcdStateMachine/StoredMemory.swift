@@ -88,24 +88,42 @@ package final class StoredMemory: Sendable {
     package var usedBytes: Int { total.load(ordering: .sequentiallyConsistent) }
 
     package var isFull: Bool { usedBytes > limit }
-    /// Whether this member is full, and the voters with room are no quorum. Until the consensus
-    /// role knows the quorum, a full member refuses data.
+    /// Whether the voters with room are no quorum. Until the consensus role knows the quorum, a
+    /// full member refuses data. One with room allows for the difference between the counts, so
+    /// that the full ones raise the alarm, but does not wait for it: a burst could kill them first.
     package var refusesData: Bool {
-        isFull && usedBytes > quorumLimit.load(ordering: .sequentiallyConsistent)
+        isFull
+            ? usedBytes > quorumLimit.load(ordering: .sequentiallyConsistent)
+            : Self.withMargin(usedBytes) > effectiveLimit
     }
+    /// This member's limit, or that of the quorum if it is lower.
+    private var effectiveLimit: Int {
+        let quorum = quorumLimit.load(ordering: .sequentiallyConsistent)
+        return quorum > 0 ? min(limit, quorum) : limit
+    }
+    /// Whether the data fills half of this member's limit or the quorum's.
+    package var needsCompaction: Bool { usedBytes > effectiveLimit / 2 }
     package var hasQuorumLimit: Bool { quorumLimit.load(ordering: .sequentiallyConsistent) >= 0 }
     /// `nil` while this member has no leader, or replays its WAL.
     package var quorum: Quorum? { latestQuorum.withLock { $0 } }
     /// Whether there is no room for a second copy of the data, such as that of a snapshot.
     package var isHalfFull: Bool { usedBytes > limit / 2 }
 
+    /// The most bytes of uncommitted entries for a quorum that is smaller than this member. They
+    /// are all applied before an alarm, so its members must have the room.
+    package var uncommittedBytesMax: Int {
+        let quorum = effectiveLimit
+        return quorum < limit ? max(0, quorum - usedBytes) / 2 + quorum / 8 : .max
+    }
+
     /// Returns the bytes that leave a tenth of `limit` free.
     package static func withMargin(_ limit: Int) -> Int { limit - limit / 10 }
 
     /// Sets `quorum`. Only the consensus role calls this. `nil` does not change `refusesData`.
     package func publish(_ quorum: Quorum?) {
-        latestQuorum.withLock { $0 = quorum }
+        // Whoever sees the quorum must see its limit, or a full member would raise the alarm.
         if let quorum { quorumLimit.store(quorum.assumedLimit, ordering: .sequentiallyConsistent) }
+        latestQuorum.withLock { $0 = quorum }
     }
 
     func publish(_ parts: Parts) {

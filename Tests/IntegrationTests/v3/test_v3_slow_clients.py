@@ -256,6 +256,7 @@ def test_watchers_of_a_proxy_fall_behind(member, client, closing):
                 call = begin(number, found[-1][1] + 1 if found else 1).resume()
         return found
     calls = [begin(number, 1) for number in range(10)]
-    harness.eventually(lambda: little_memory.metric(proxy) > 12 * MIB, 30, "a full budget")
+    budget = little_memory.metric(proxy, "budget_bytes")
+    harness.eventually(lambda: little_memory.metric(proxy) > budget, 30, "a full budget")
     with concurrent.futures.ThreadPoolExecutor(len(calls)) as threads:
         assert all(found == expected for found in threads.map(receive, range(10), [call.resume() for call in calls]))

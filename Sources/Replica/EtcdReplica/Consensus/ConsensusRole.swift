@@ -90,7 +90,9 @@ package struct ConsensusRole: Role, ~Copyable {
     ) {
         node.abstains = status.abstains || node.hasLostEntries
         node.mayLeadAlone = status.mayLeadAlone
-        proposals.bytesMax = settings.memory.clientBudget(beside: stored?.usedBytes ?? 0)
+        proposals.bytesMax = min(
+            settings.memory.clientBudget(beside: stored?.usedBytes ?? 0),
+            stored?.uncommittedBytesMax ?? .max)
         for input in inputs {
             if case .propose(let proposal) = input, case .normal(let data) = proposal.payload {
                 proposals.take(

@@ -82,10 +82,12 @@ struct MemoryCensus {
         var peer = peers[id] ?? Peer()
         defer { peers[id] = peer }
         let link = sensors.link(id)
-        guard let link, link.inbound || link.outbound else {
+        // Only the stream that this member has dialled carries the peer's heartbeats. The other one
+        // stays open while the peer is frozen, or its machine is off.
+        guard let link, link.outbound else {
             peer.silentTicks = peer.silentTicks.map { $0 + 1 }
             if hasLeader { peer.missedTicks += 1 }
-            return link == nil && isDue
+            return isDue && link.map { $0.inbound && sensors.takesNotices(id) } ?? true
         }
         peer.silentTicks = 0
         peer.missedTicks = 0

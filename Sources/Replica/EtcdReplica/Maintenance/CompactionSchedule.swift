@@ -36,8 +36,8 @@ struct CompactionSchedule {
         return compactor.check(
             now: now, isLeader: isLeader, currentRevision: store.reader.currentRevision,
             needsSpace: !store.hasCompaction
-                && (views.quota.needsCompaction(inUse: views.usedBytes) || views.memory.isHalfFull
-                    || views.isMemoryFull)
+                && (views.quota.needsCompaction(inUse: views.usedBytes)
+                    || views.memory.needsCompaction || views.isMemoryFull)
         )
     }
 

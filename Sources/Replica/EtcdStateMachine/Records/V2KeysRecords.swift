@@ -26,8 +26,8 @@ package struct V2KeysRecords {
     }
 
     static let bucket = Bucket(name: Bytes("v2_keys"), number: 10)
-    /// The size of a commit of `finish`, for which no client waits.
-    private static let commitBytes = 8 << 20
+    /// The size of a commit of `finish`, for which no client waits. A commit copies its writes.
+    private static let commitBytes = 2 << 20
 
     private let backend: Backend
     private let settings: Settings

@@ -15,6 +15,8 @@ import Testing
 struct MemoryQuorumTests {
     private final class Peers: Sendable {
         let down = Locked<Set<MemberID>>([])
+        /// The streams that these peers have dialled stay open.
+        let frozen = Locked<Set<MemberID>>([])
         let etcd = Locked<Set<MemberID>>([])
     }
 
@@ -41,7 +43,8 @@ struct MemoryQuorumTests {
             sensors.takesNotices = { [peers] id in !peers.etcd.withLock { $0.contains(id) } }
             sensors.link = { [peers] id in
                 let isUp = !peers.down.withLock { $0.contains(id) }
-                return PeerLink(outbound: isUp, inbound: isUp)
+                let answers = isUp && !peers.frozen.withLock { $0.contains(id) }
+                return PeerLink(outbound: answers, inbound: isUp)
             }
             let logger = RecordedLog().logger
             census = MemoryCensus(
@@ -116,6 +119,31 @@ struct MemoryQuorumTests {
         bench.memory.publish(StoredMemory.Parts(keys: 101))
         #expect(bench.memory.refusesData)
         #expect(bench.run(seconds: 1) == [.activate] && !bench.census.lacksMemory)
+    }
+
+    @Test("a frozen voter is down, although its connection stays open", arguments: [false, true])
+    func frozen(runsEtcd: Bool) throws {
+        let bench = try Bench(usedBytes: 150)
+        bench.limits = runsEtcd ? [2: 1_000] : [2: 1_000, 3: 1_000]
+        bench.peers.etcd.withLock { $0 = runsEtcd ? [3] : [] }
+        #expect(bench.run(seconds: 10).isEmpty)
+        bench.limits[3] = nil
+        bench.peers.frozen.withLock { $0 = [3] }
+        #expect(bench.run(seconds: 10) == [.activate])
+    }
+
+    @Test("a large member does not outrun a small quorum", arguments: [1_000, 40])
+    func smallQuorum(other: Int) throws {
+        let bench = try Bench(usedBytes: 25)
+        bench.limits = [2: 40, 3: other]
+        let isAtStake = other == 40
+        #expect(bench.run(seconds: 2).isEmpty && !bench.memory.refusesData)
+        #expect(bench.memory.needsCompaction == isAtStake)
+        #expect((bench.memory.uncommittedBytesMax < 15) == isAtStake)
+        bench.memory.publish(StoredMemory.Parts(keys: 48))
+        #expect(bench.memory.refusesData == isAtStake)
+        // Only the full members raise the alarm.
+        #expect(bench.run(seconds: 2).isEmpty)
     }
 
     enum Fate: CaseIterable { case gone, upgraded, runsEtcd }
