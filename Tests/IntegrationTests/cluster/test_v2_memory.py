@@ -20,8 +20,9 @@ from v2_stores import NO_COPY, Writer, assert_keys, put_all, random_value, run_t
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does not read its memory limit")
 
 LIMIT_MIB = 128
-# What a step may take beyond the memory at rest. The encoded store has 38 MiB.
-MARGIN_MIB = 20
+# What a step may take beyond the memory at rest: the shares that a replay of the WAL uses, which are three units of
+# entries, two of writes, one of v2 events, and 4 MiB for parts of files. The encoded store has 38 MiB.
+MARGIN_MIB = 25
 # With these, glibc's allocator in the debug program returns freed values to the kernel, as jemalloc does.
 GLIBC = {"MALLOC_MMAP_THRESHOLD_": "32768", "MALLOC_TRIM_THRESHOLD_": "1048576", "MALLOC_ARENA_MAX": "2"}
 VALUES = {
