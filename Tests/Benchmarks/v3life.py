@@ -133,14 +133,19 @@ class Life(StoredScene):
         return f"{member.name} is repaired, and {self.verify()}"
 
     def two_return(self):
-        late = self.cluster.followers()[:2]
-        for member in late:
-            member.terminate()
-        self.overwrite(1500)
-        for member in late:
-            member.start()
-        self.wait(lambda: all("applied snapshot" in member.current_log() for member in late), "two snapshots")
-        return self.verify()
+        """A follower that seems to restore, or that was reading the leader's WAL, gets entries instead of a snapshot.
+        Then two others try."""
+        for _ in range(5):
+            late = random.sample(self.cluster.followers(), 2)
+            for member in late:
+                member.terminate()
+            self.overwrite(1500)
+            for member in late:
+                member.start()
+            remark = self.verify()
+            if all("applied snapshot" in member.current_log() for member in late):
+                return remark
+        raise AssertionError("no two members have received snapshots at once")
 
     def visit(self):
         member = self.cluster.followers()[0]
