@@ -66,6 +66,8 @@ package final class StoredMemory: Sendable {
     package static let cures =
         "delete keys and then compact, revoke leases, or restart the member with more memory; see "
         + "space.md"
+    /// What an operator can do if no quorum has room.
+    package static let alarmCures = "start any voter that is down; otherwise \(cures)"
 
     /// The bytes beyond which the member is full.
     package let limit: Int

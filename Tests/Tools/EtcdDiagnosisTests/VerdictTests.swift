@@ -52,6 +52,16 @@ struct VerdictTests {
         #expect(report.json.hasPrefix(#"{"healthy":true,"findings":[],"quorum":true,"#))
     }
 
+    @Test("an alarm for the memory sends the operator to a stopped voter before any deletion")
+    func stoppedVoter() {
+        let text = report {
+            $0.alarms = [AlarmMember(memberID: 2, alarm: .nospace)]
+            $0.setMetrics(1, storedMemory(keys: 76) + #"etcd_swift_memory_alarm{server_id="2"} 1"#)
+            $0.members[2].status = nil
+        }.text
+        #expect(text.contains("start c first") && !text.contains("stop all writes"), "\(text)")
+    }
+
     @Test("the report names the memory limit of each member, also if the memory is a problem")
     func memoryLimits() {
         let limits = [("machine", "8e9"), ("memory.high", "2.56e8"), ("machine", "8e9")].map {

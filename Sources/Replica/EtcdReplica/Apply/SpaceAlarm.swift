@@ -66,7 +66,7 @@ struct SpaceAlarm {
                 "local-member-id": "\(members.localID)",
                 "share": "\(SizeText.text(v3.memory.limit))",
                 "used": "\(parts.joined(separator: ", "))",
-                "next-step": "\(StoredMemory.cures)",
+                "next-step": "\(refuses ? StoredMemory.alarmCures : StoredMemory.cures)",
             ])
     }
 
@@ -89,7 +89,7 @@ struct SpaceAlarm {
         // If a proposal is lost, it is retried after the same delay.
         for id in due { roomSince[id] = now }
         logger.info(
-            "database has room again; disarming the alarm",
+            "the database and the memory have room; disarming the alarm",
             metadata: [
                 "current-db-size-in-use-bytes": "\(inUse)",
                 "stored-memory-bytes": "\(v3.memory.usedBytes)",

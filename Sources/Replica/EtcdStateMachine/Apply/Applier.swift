@@ -194,9 +194,11 @@ package struct Applier {
             "alarm": "\(alarm.alarm.name)", "from": "\(String(alarm.memberID, radix: 16))",
         ]
         if alarm.lacksMemory {
-            let name = members.member(MemberID(alarm.memberID))?.name ?? ""
+            // A member has no name until it has published one.
+            let id = MemberID(alarm.memberID)
+            let name = members.member(id).flatMap { $0.name.isEmpty ? nil : $0.name } ?? "\(id)"
             metadata["cause"] = "the stored data fills its share of the memory of member \(name)"
-            metadata["next-step"] = "\(StoredMemory.cures)"
+            metadata["next-step"] = "\(StoredMemory.alarmCures)"
         }
         logger.warning(
             alarm.action == .activate ? "alarm raised" : "alarm disarmed", metadata: metadata)

@@ -68,6 +68,7 @@ extension Diagnosis {
         let consequence =
             switch spare {
             case ..<0: "the cluster still has a quorum"
+            case 0 where !measured.alarms.isEmpty: "the next failure ends the quorum"
             case 0: "the next failure \(hasLeadersView ? "stops" : "may stop") all writes"
             default: "the cluster tolerates \(counted(spare, "more failure"))"
             }

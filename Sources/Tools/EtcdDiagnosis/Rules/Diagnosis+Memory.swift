@@ -16,7 +16,7 @@ extension Diagnosis {
                 return Finding(
                     .problem, "memory-full",
                     "\(member.title) may run out of memory, because the stored data has filled it",
-                    evidence: memory.text + "; writes go on while a quorum has room",
+                    evidence: memory.text + "; this stops no writes while a quorum has room",
                     step: memory.step, next: memory.next(measured))
             }
             return Finding(
@@ -37,13 +37,17 @@ extension Diagnosis {
 
     static func memoryAlarm(of id: UInt64, _ measured: Measurements) -> Finding {
         let memory = measured.members.first { $0.id == id }.flatMap(StoredMemoryReading.init)
+        let down = measured.members.first { !$0.isLearner && $0.status == nil && $0.id != id }?
+            .title
+        let step = memory?.step ?? "start that member, or remove it; see space.md"
         return Finding(
             .problem, "no-memory",
             "writes fail: the stored data has filled the memory of \(measured.title(of: id))",
             evidence: "alarm NOSPACE, which ends when a quorum is up and below 90 %"
                 + (memory.map { "; \($0.text)" } ?? ""),
-            step: memory?.step ?? "start that member, or remove it; see space.md",
-            next: memory?.next(measured) ?? .client("member list"))
+            step: (down.map { "start \($0) first; if the alarm stays, " } ?? "") + step,
+            next: down.map { .status(member: $0) } ?? memory?.next(measured)
+                ?? .client("member list"))
     }
 }
 
