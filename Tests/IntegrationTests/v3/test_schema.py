@@ -66,7 +66,7 @@ OURS_ONLY = [
     # Only our own Raft entries have this field, and etcd skips it.
     "etcdserverpb.AlarmRequest 1001 lacks_memory",
     # These read or carry the messages of other types.
-    "EntryPayload", "MessageReader", "bytes"]
+    "EntryPayload", "LongBytes", "MessageReader", "bytes"]
 ETCD_ONLY = [
     # etcd neither sends nor stores these.
     "etcdserverpb.EmptyResponse", "membershippb.Member", "membershippb.RaftAttributes", "raftpb.Message 14",
