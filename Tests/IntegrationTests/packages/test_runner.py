@@ -157,7 +157,7 @@ def test_failed_build_hides_only_its_own_tests(tree):
     code, output = tree.run("scripts/test.sh swift simulation")
     assert "Left out: the tests of the debug build, because the debug build has failed" in output
     assert "packaging/tested-versions.txt" in output.partition("=== summary")[2]
-    assert code == 1 and output.endswith("\n12 passed, 1 failed, 0 skipped\n"), output
+    assert code == 1 and output.endswith("\n14 passed, 1 failed, 0 skipped\n"), output
 
 
 def test_all_adds_the_long_tests_and_their_packages(tree):
@@ -202,7 +202,7 @@ def test_nothing_is_built_on_a_machine_that_cannot_build(tree):
     assert code == 1 and "install" not in output and "swift.sh" not in output, output
 
 
-@pytest.mark.parametrize("stage, name, passed", [("swift", "A", 3), ("simulation", "M", 12)])
+@pytest.mark.parametrize("stage, name, passed", [("swift", "A", 3), ("simulation", "M", 14)])
 def test_warning_of_an_earlier_build_is_a_failure(tree, stage, name, passed):
     tree.compile("Deleted", '#warning("long gone")')
     tree.compile(name, "@available(*, deprecated) func old() {}\nold()")
