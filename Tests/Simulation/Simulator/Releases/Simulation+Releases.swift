@@ -61,6 +61,9 @@ extension Simulation {
                         description: "v2 key \(key) cannot be written: "
                             + (workload.lastRejection ?? "no response"))
                 }
+                // A small memory may just be full of uncommitted entries, so the client backs off.
+                let retry = cluster.time.now + 1_000_000_000
+                try wait(until: limit, "last writes do not end: ") { $0.cluster.time.now >= retry }
             }
         }
     }
