@@ -81,6 +81,20 @@ struct V2KeysTests {
         #expect(times == [2_000, 2_500])
     }
 
+    @Test("a new leader expires nothing before it knows all keys, of which an outage may hold some")
+    func expirationAfterReplay() throws {
+        var member = V2Member.serving()
+        let expired = V2Request(
+            method: .put, path: Bytes("/1/a"),
+            expiration: ManualClock.start.wall.unixNanoseconds - 1)
+        member.apply(.v2Keys(.request(expired)))
+        #expect(try proposals(run(&member.role, at: 100)).contains("entry"))
+        member.lead(in: 2)
+        #expect(try !proposals(run(&member.role, at: 1_000)).contains("entry"))
+        member.apply(.put("b", "1"), term: 2)
+        #expect(try proposals(run(&member.role, at: 2_000)).contains("entry"))
+    }
+
     @Test("very many expired keys are deleted in parts, without a pause between them")
     func partsOfExpiration() throws {
         var member = V2Member.serving()

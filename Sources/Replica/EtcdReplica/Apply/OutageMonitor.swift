@@ -21,6 +21,7 @@ struct OutageMonitor {
     private let toleranceMilliseconds: Int64
     private var outages: V2Outages
     private var peerLacksKeys = false
+    private var appliedTerm = Term(0)
     /// When the file may be written again; `nil` until its fsync has ended.
     private var nextSave: Instant? = Instant(nanoseconds: 0)
 
@@ -48,6 +49,7 @@ struct OutageMonitor {
         _ now: ClockReading, appliedTerm: Term, peerLacksKeys: Bool, _ outputs: inout [ApplyOutput]
     ) {
         self.peerLacksKeys = peerLacksKeys
+        self.appliedTerm = appliedTerm
         let time = now.wall.unixMilliseconds
         if let heard = status.takeLeaderOutages(), let theirs = try? V2Outages(decoding: heard) {
             outages = theirs
@@ -99,6 +101,8 @@ struct OutageMonitor {
     /// Returns the latest time up to which keys may be deleted now, but only so far that at most
     /// `count` keys expire; `nil` if no key is due.
     func expiry(ofFirst count: Int, now: WallTime) -> V2Image.Expiry? {
+        // A leader that still replays its log does not know all keys that an outage holds.
+        guard appliedTerm == status.term else { return nil }
         let served = min(outages.servedUntil, now.unixMilliseconds)
         let limit = WallTime(unixNanoseconds: served * 1_000_000)
         guard v2State.nextExpiration <= limit else { return nil }
