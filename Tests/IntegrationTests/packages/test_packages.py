@@ -137,6 +137,9 @@ def test_unit_by_version(tmp_path):
         lines = hardening(version)
         assert ("ProtectSystem=strict" in lines) == ("StateDirectory=etcd-swift" in lines), version
     assert "ProtectProc=invisible" not in hardening(241) and "ProtectProc=invisible" in hardening(252)
+    # With these lines, the service would not start on a host that forbids their namespaces.
+    assert not [line for line in hardening(999) if line.startswith("PrivateUsers")]
+    assert "ProtectHostname=true" not in hardening(245) and "ProtectHostname=true" in hardening(246)
 
 
 def settings(client, peer):
