@@ -168,6 +168,7 @@ metrics:
 # Example: {ETCD_QUOTA_BACKEND_BYTES: 8589934592}
 # By default, the cluster compacts history that is older than 10 minutes when half of the quota is
 # in use. If you set any ETCD_AUTO_COMPACTION_… variable, that default is not used.
+# A value can refer to any other variable as $(NAME); $$(NAME) is a literal text.
 # The restore jobs get env and extraEnvVars, too, but of the ETCD_… settings only ETCD_BACKUP_S3_….
 env: {}
 # More environment variables, in the format of a container's `env`. Use this for valueFrom.

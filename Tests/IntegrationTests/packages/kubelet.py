@@ -59,7 +59,23 @@ def of_kind(objects, kind):
 
 def expanded(text, variables):
     """Replaces references to variables as Kubernetes does in values and arguments."""
-    return re.sub(r"\$\$|\$\((\w+)\)", lambda found: variables.get(found[1], found[0]) if found[1] else "$", text)
+    return re.sub(r"\$\$|\$\(([^)]+)\)", lambda found: variables.get(found[1], found[0]) if found[1] else "$", text)
+
+
+def variables_of(container, pod, config_maps):
+    """Returns the variables of a container. A value can refer only to earlier ones."""
+    variables = {}
+    for variable in container.get("env", ()):
+        if "value" in variable:
+            variables[variable["name"]] = expanded(variable["value"], variables)
+        elif reference := variable["valueFrom"].get("configMapKeyRef"):
+            assert reference["name"] in config_maps or reference["optional"]
+            if (value := config_maps.get(reference["name"], {}).get(reference["key"])) is not None:
+                variables[variable["name"]] = value
+        else:
+            assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
+            variables[variable["name"]] = pod["metadata"]["name"]
+    return variables
 
 
 def pod_of(stateful_set, number):
@@ -140,16 +156,6 @@ class Kubelet:
             file.chmod(secret["defaultMode"])
         return place
 
-    def _value(self, variable, pod, earlier):
-        """Returns the value of a variable; None for an optional one that is missing."""
-        if "value" in variable:
-            return expanded(variable["value"], earlier)
-        if reference := variable["valueFrom"].get("configMapKeyRef"):
-            assert reference["name"] in self.config_maps or reference["optional"]
-            return self.config_maps.get(reference["name"], {}).get(reference["key"])
-        assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
-        return pod["metadata"]["name"]
-
     def run(self, pod, address=None, options=()):
         """Starts any pod, and returns its container. Returns the init container if that keeps the pod from starting."""
         address = address or next(self.unused)
@@ -173,10 +179,7 @@ class Kubelet:
         words = ["docker", "run", "--user", f"{context['runAsUser']}:{context['runAsGroup']}",
                  "--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges",
                  "--workdir", container.get("workingDir", ""), "-v", f"{self.hosts}:/etc/hosts", *options]
-        variables = {}
-        for variable in container.get("env", ()):
-            if (value := self._value(variable, pod, variables)) is not None:
-                variables[variable["name"]] = value
+        variables = variables_of(container, pod, self.config_maps)
         variables |= {"HOSTNAME": pod.get("metadata", {}).get("name", "pod"),
                       "KUBERNETES_SERVICE_HOST": f"{SUBNET}.1", "KUBERNETES_SERVICE_PORT": "443"}
         words += [word for name, value in variables.items() for word in ("-e", f"{name}={value}")]

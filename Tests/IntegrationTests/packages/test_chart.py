@@ -145,6 +145,9 @@ def test_version_is_that_of_the_program():
     ("auth.rbac.rootPassword=secret", "rbac"),
     ("env.ETCD_FORCE_NEW_CLUSTER=true", "split the cluster"),
     ("env.ETCD_INITIAL_CLUSTER_STATE=new", "a second cluster"),
+    ("env.A=$(B),env.B=$(A)", "cycle of references: A, B"),
+    ("env.ETCD_DATA_DIR=/var/lib/etcd/$(A),env.A=$(hostname)", "A refers to $(hostname)"),
+    ("env.ETCD_WAL_DIR=$(ETCD_WAL_DIR)/wal", "ETCD_WAL_DIR refers to $(ETCD_WAL_DIR)"),
     ("hook.enabled=false", "tls.peerAuto=false"),
     (f"hook.enabled=false,{PEERS}", "nothing generates the password"),
     ("replicaCount=0", "replicaCount"),
@@ -306,6 +309,70 @@ def test_variables_override_those_of_the_chart(tmp_path):
     variables = pod_of(members, 0)["spec"]["containers"][0]["env"]
     for name, value in wanted.items():
         assert [item["value"] for item in variables if item["name"] == name] == [value]
+
+
+def field(name, path):
+    return {"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}
+
+
+def started(env, extra):
+    """Returns the variables and the arguments that the member of pod 1, its init container and its restore job get."""
+    objects = render(*BACKUPS, "restore.from=s3://bucket/a.db", options=[
+        f"--set-json=env={json.dumps(env)}", f"--set-json=extraEnvVars={json.dumps(extra)}"])
+    maps = {item["metadata"]["name"]: item["data"] for item in of_kind(objects, "ConfigMap")}
+    maps["site"] = {"zone": "east"}
+    member = pod_of(of_kind(objects, "StatefulSet")[0], 1)
+    [job] = [{**job["spec"]["template"], "metadata": {"name": "shop-etcd-1-restore-x7k2p"}}
+             for job in of_kind(objects, "Job") if job["metadata"]["name"] == "shop-etcd-1-restore"]
+    results = []
+    for pod, kind in [(member, "containers"), (member, "initContainers"), (job, "containers")]:
+        [container] = pod["spec"][kind]
+        variables = kubelet.variables_of(container, pod, maps)
+        # Server-side apply refuses a name that occurs twice.
+        assert len({item["name"] for item in container["env"]}) == len(container["env"])
+        results.append((variables, [kubelet.expanded(word, variables) for word in container["args"]]))
+    return results
+
+
+ZONE = {"name": "ZONE", "valueFrom": {"configMapKeyRef": {"name": "site", "key": "zone"}}}
+
+
+def test_variables_follow_those_that_they_refer_to():
+    extra = [{"name": "Z", "value": "z"}, ZONE, {"name": "Y", "value": "$(Z)-$(ZONE)"}, {"name": "X", "value": 7}]
+    env = {"A": "$(B)", "B": "$(X)$(my.y)", "my.y": "$(Y)", "X": "replaced", "SELF": "$(SELF):$(UNKNOWN)",
+           "C": "$$(D)", "D": "$$$(C)", "E": "$(ETCD_DATA_DIR) $$(ETCD_DATA_DIR) $(ETCD_BACKUP_URL) $(ETCD_NAME)",
+           "ETCD_BACKUP_S3_REGION": "$(ETCD_LOG_LEVEL)", "ETCD_LOG_LEVEL": "$(A)"}
+    (member, _), _, (job, _) = started(env, [field("Z", "metadata.name"), *extra, {"name": "W", "value": "$(V)"},
+                                             {"name": "V", "value": "v"}])
+    for variables in (member, job):
+        assert variables.items() >= {
+            "A": "7z-east", "SELF": "$(SELF):$(UNKNOWN)", "C": "$(D)", "D": "$$(D)", "W": "v",
+            "E": "/var/lib/etcd/data $(ETCD_DATA_DIR) file:///backups shop-etcd-1",
+            "ETCD_BACKUP_S3_REGION": "7z-east"}.items()
+        assert [name for name in variables if name in ("X", "Y", "Z", "ZONE")] == [item["name"] for item in extra]
+    assert {name for name in job if name.startswith("ETCD")} == {
+        "ETCD_NAME", "ETCD_BACKUP_URL", "ETCD_BACKUP_S3_REGION"}
+    assert job["ETCD_BACKUP_URL"] == "s3://bucket"
+
+
+def test_tools_expand_the_directories_as_the_members_do():
+    (member, _), *tools = started(
+        {"ETCD_DATA_DIR": "$(POD)/$(MY_NAME)", "ETCD_WAL_DIR": "$(ETCD_DATA_DIR)/$(ETCD_NAME)-$$(ETCD_NAME)",
+         "POD": "/var/lib/etcd/$(ZONE)"}, [ZONE, field("MY_NAME", "metadata.name")])
+    data = "/var/lib/etcd/east/shop-etcd-1"
+    wal = f"{data}/shop-etcd-1-$(ETCD_NAME)"
+    for _, arguments in tools:
+        assert {f"--data-dir={data}", f"--wal-dir={wal}"} < set(arguments)
+    assert (member["ETCD_DATA_DIR"], member["ETCD_WAL_DIR"]) == (data, wal)
+    assert tools[0][0]["POD"] == "shop-etcd-1"
+
+
+def test_restore_refuses_a_directory_that_only_the_member_knows():
+    options = ["--set=env.ETCD_DATA_DIR=/var/lib/etcd/$(NODE)",
+               f"--set-json=extraEnvVars={json.dumps([field('NODE', 'spec.nodeName')])}"]
+    render(options=options)
+    done = helm("template", RELEASE, CHART, *options, values=[IMAGE, "restore.from=s3://bucket/a.db"])
+    assert done.returncode != 0 and "NODE has another value in a restore job" in done.stderr, done
 
 
 def test_alerts_watch_what_the_monitor_scrapes(tmp_path):

@@ -43,7 +43,7 @@ spec:
 {{- define "etcd-swift.podSpec" -}}
 {{- $name := include "etcd-swift.name" . }}
 {{- $secrets := include "etcd-swift.secrets" . | fromYaml }}
-{{- $variables := include "etcd-swift.variables" . | fromJson -}}
+{{- $tool := include "etcd-swift.tool" (dict "root" .) | fromJson -}}
 {{ include "etcd-swift.memberPod" . }}
 terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
 initContainers:
@@ -63,7 +63,7 @@ initContainers:
         esac
         exec etcd-swift recover --from peers --if-removed "$@"
       - prepare
-      {{- include "etcd-swift.directories" (list . "$(POD)") | nindent 6 }}
+      {{- toYaml $tool.args | nindent 6 }}
     env:
       - name: POD
         valueFrom:
@@ -71,6 +71,9 @@ initContainers:
       - name: HELD
         valueFrom:
           configMapKeyRef: {name: {{ $name }}-hold, key: pods, optional: true}
+      {{- range $tool.env }}
+      - {{ toJson . }}
+      {{- end }}
 containers:
   - name: etcd
     {{- include "etcd-swift.memberContainer" . | nindent 4 }}
@@ -91,23 +94,8 @@ containers:
         exec entrypoint
     {{- end }}
     env:
-      - name: ETCD_NAME
-        valueFrom:
-          fieldRef: {fieldPath: metadata.name}
-      {{- if not (hasKey $variables "ETCD_INITIAL_CLUSTER") }}
-      - name: ETCD_INITIAL_CLUSTER
-        valueFrom:
-          configMapKeyRef: {name: {{ $name }}-members, key: initial-cluster}
-      {{- end }}
-      {{- range .Values.extraEnvVars }}
-      {{- if hasKey . "valueFrom" }}
+      {{- range include "etcd-swift.environment" . | fromJsonArray }}
       - {{ toJson . }}
-      {{- end }}
-      {{- end }}
-      {{- range $variable, $value := $variables }}
-      - name: {{ $variable }}
-        {{- /* Without toJson, a large number would get an exponent. */}}
-        value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
       {{- end }}
     ports:
       - {name: client, containerPort: 2379}

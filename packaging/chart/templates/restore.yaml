@@ -4,6 +4,7 @@
 {{- $kept := merge (dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false") (.Values.persistence.annotations | default dict) }}
 {{- range $number := until (int .Values.replicaCount) }}
 {{- $pod := printf "%s-%d" (include "etcd-swift.name" $) $number }}
+{{- $tool := include "etcd-swift.tool" (dict "root" $ "pod" $pod) | fromJson }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -26,7 +27,15 @@ spec:
             {{- if $.Values.restore.identitySecret }}
             - {name: restore-identity, mountPath: /etc/etcd-swift/restore, readOnly: true}
             {{- end }}
-          env: {{- include "etcd-swift.restoreVariables" (list $ $pod) | nindent 12 }}
+          env:
+            - {name: ETCD_NAME, value: {{ $pod }}}
+            {{- /* The restore applies ETCD_BACKUP_S3_… only to the bucket of ETCD_BACKUP_URL. */}}
+            {{- with regexFind "^s3://[^/]+" $.Values.restore.from }}
+            - {name: ETCD_BACKUP_URL, value: {{ quote . }}}
+            {{- end }}
+            {{- range $tool.env }}
+            - {{ toJson . }}
+            {{- end }}
           args:
             - etcd-swift
             - snapshot
@@ -36,7 +45,7 @@ spec:
             - --line={{ $.Values.restore.line }}
             - --index={{ int64 $.Values.restore.index }}
             {{- end }}
-            {{- include "etcd-swift.directories" (list $ $pod) | nindent 12 }}
+            {{- toYaml $tool.args | nindent 12 }}
             - --name={{ $pod }}
             - --initial-advertise-peer-urls={{ include "etcd-swift.peerURL" (list $ $pod) }}
             - --initial-cluster={{ include "etcd-swift.initialCluster" $ }}
