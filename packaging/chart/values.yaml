@@ -203,6 +203,7 @@ commonAnnotations: {}
 podLabels: {}
 podAnnotations: {}
 priorityClassName: ""
+# The time that a member has to stop. The pod gets 10 seconds more, in which the member still serves.
 terminationGracePeriodSeconds: 30
 nodeSelector: {}
 tolerations: []

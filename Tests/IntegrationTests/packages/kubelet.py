@@ -1,7 +1,8 @@
 """Runs the pods of a rendered chart as containers of `image_engine`, with their variables, volumes,
 secrets, security context and probes. Each start has a new address, and the pod's name leads to the
-previous one, or to none, until the test publishes it. A container that exits is not restarted. A hook's
-pod sees the other pods in a small API server, can delete them, and can create secrets."""
+previous one, or to none, until the test publishes it. A container that exits is not restarted, and the pause
+before a stop is skipped. A hook's pod sees the other pods in a small API server, can delete them, and can create
+secrets."""
 
 import base64
 import itertools
@@ -76,6 +77,15 @@ def variables_of(container, pod, config_maps):
             assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
             variables[variable["name"]] = pod["metadata"]["name"]
     return variables
+
+
+def pause_of(container):
+    """Returns the seconds between the deletion of a pod and the signal to this container."""
+    if "lifecycle" not in container:
+        return 0
+    seconds = container["lifecycle"]["preStop"]["exec"]["command"][-1]
+    assert container["lifecycle"] == {"preStop": {"exec": {"command": ["sleep", seconds]}}}, "not implemented"
+    return int(seconds)
 
 
 def pod_of(stateful_set, number):
@@ -171,7 +181,8 @@ class Kubelet:
         return self._run(spec, pod, network, options)
 
     def _run(self, container, pod, network, options):
-        assert not {"command", "lifecycle", "envFrom"} & set(container), "not implemented"
+        assert not {"command", "envFrom"} & set(container), "not implemented"
+        assert pause_of(container) < pod["spec"].get("terminationGracePeriodSeconds", 30)
         assert container["securityContext"] == {
             "allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True,
             "capabilities": {"drop": ["ALL"]}}

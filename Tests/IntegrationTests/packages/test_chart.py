@@ -375,6 +375,15 @@ def test_restore_refuses_a_directory_that_only_the_member_knows():
     assert done.returncode != 0 and "NODE has another value in a restore job" in done.stderr, done
 
 
+def test_member_serves_for_a_while_before_it_stops():
+    """Kubernetes before 1.34 ignores minReadySeconds for pods that start in parallel."""
+    [members] = of_kind(render("terminationGracePeriodSeconds=8"), "StatefulSet")
+    pod = members["spec"]["template"]["spec"]
+    assert kubelet.pause_of(pod["containers"][0]) == 10
+    # The pause counts against the grace period.
+    assert pod["terminationGracePeriodSeconds"] == 10 + 8
+
+
 def test_alerts_watch_what_the_monitor_scrapes(tmp_path):
     objects = render(*MONITORING)
     [monitor], [rules] = of_kind(objects, "ServiceMonitor"), of_kind(objects, "PrometheusRule")
@@ -1004,6 +1013,8 @@ def test_deleted_volume_with_tls_and_users(node, certificates):
     bring_up(node, 0, 1, 2)
     etcdctl(node, 0, "put", "kept", "value", as_root=True)
     before = recovered(node, KEPT, as_root=True, has_tls=True)
+    # The pause before a stop needs this program.
+    succeeded(node.pods[0].run("sleep", "0"))
     assert node.delete(0) == 0
     node.delete_claim(0)
     bring_up(node, 0)

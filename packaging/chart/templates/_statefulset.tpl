@@ -20,8 +20,6 @@ spec:
   serviceName: {{ include "etcd-swift.name" . }}-headless
   # No member becomes ready without the others.
   podManagementPolicy: Parallel
-  # Clients and DNS caches get some time to find a new pod before the next one stops.
-  minReadySeconds: 10
   selector:
     matchLabels: {{- include "etcd-swift.selector" . | nindent 6 }}
   template:
@@ -43,9 +41,10 @@ spec:
 {{- define "etcd-swift.podSpec" -}}
 {{- $name := include "etcd-swift.name" . }}
 {{- $secrets := include "etcd-swift.secrets" . | fromYaml }}
-{{- $tool := include "etcd-swift.tool" (dict "root" .) | fromJson -}}
+{{- $tool := include "etcd-swift.tool" (dict "root" .) | fromJson }}
+{{- $pause := 10 -}}
 {{ include "etcd-swift.memberPod" . }}
-terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+terminationGracePeriodSeconds: {{ add $pause (.Values.terminationGracePeriodSeconds | default 30) }}
 initContainers:
   # Runs once for each pod. So a removed member stays away while its container restarts, and joins
   # again when replicaCount brings its pod back.
@@ -97,6 +96,11 @@ containers:
       {{- range include "etcd-swift.environment" . | fromJsonArray }}
       - {{ toJson . }}
       {{- end }}
+    # Clients and DNS caches get time to find the previous new pod while this member still serves.
+    # Kubernetes before 1.34 would ignore minReadySeconds, because the pods start in parallel.
+    lifecycle:
+      preStop:
+        exec: {command: [sleep, {{ quote $pause }}]}
     ports:
       - {name: client, containerPort: 2379}
       - {name: peer, containerPort: 2380}
