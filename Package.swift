@@ -32,11 +32,12 @@ let nio: [Target.Dependency] = [
     .product(name: "NIOHTTP1", package: "swift-nio"),
 ]
 let webSocket = Target.Dependency.product(name: "NIOWebSocket", package: "swift-nio")
+let asn1 = Target.Dependency.product(name: "SwiftASN1", package: "swift-asn1")
 let tls: [Target.Dependency] = [
     .product(name: "NIOSSL", package: "swift-nio-ssl"),
     .product(name: "NIOTLS", package: "swift-nio"),
     .product(name: "X509", package: "swift-certificates"),
-    .product(name: "SwiftASN1", package: "swift-asn1"),
+    asn1,
     .product(name: "Crypto", package: "swift-crypto"),
 ]
 let nioTesting = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")
@@ -90,12 +91,13 @@ folder(
         module("EtcdConfig", ["CYAML", "CommandLineParser", "RuntimeCore"], isSmall: true),
     ])
 
-// JSON and protobuf, Raft, and every message that etcd puts on a wire or a disk.
+// JSON, protobuf and PEM, Raft, and every message that etcd puts on a wire or a disk.
 folder(
     "Sources/Protocols",
     [
         module("JSON", ["RuntimeCore"]),
         module("Protobuf", ["JSON", "RuntimeCore"]),
+        module("PEM", ["RuntimeCore", asn1], isSmall: true),
         module("Raft", ["RuntimeCore"]),
         module("EtcdProto", ["JSON", "Protobuf", "Raft", "RuntimeCore"]),
     ])
@@ -112,11 +114,10 @@ folder(
         module(
             "EtcdAuth",
             [
-                "CCrypt", "EtcdBackend", "EtcdProto", "JSON", "Protobuf", "RuntimeCore",
+                "CCrypt", "EtcdBackend", "EtcdProto", "JSON", "PEM", "Protobuf", "RuntimeCore",
                 .product(name: "Crypto", package: "swift-crypto"),
                 .product(name: "CryptoExtras", package: "swift-crypto"),
-                .product(name: "X509", package: "swift-certificates"),
-                .product(name: "SwiftASN1", package: "swift-asn1"),
+                .product(name: "X509", package: "swift-certificates"), asn1,
             ]),
         module("EtcdV2Store", ["JSON", "RuntimeCore"]),
     ])
@@ -173,7 +174,7 @@ folder(
     [
         module("EtcdNet", ["CNGHTTP2", "RuntimeCore", "RuntimePosix", heap] + nio),
         module(
-            "EtcdTLS", ["CResolver", "EtcdNet", "RuntimeCore", "RuntimePosix"] + nio + tls,
+            "EtcdTLS", ["CResolver", "EtcdNet", "PEM", "RuntimeCore", "RuntimePosix"] + nio + tls,
             linkerSettings: [keyUsageReplacement]),
         module(
             "EtcdHTTPServer",
@@ -360,7 +361,7 @@ folder(
             [
                 "CProcess", "CommandLineParser", "EtcdConfig", "EtcdCtl", "EtcdDiagnosis",
                 "EtcdDiscovery", "EtcdHelmHook", "EtcdLogging", "EtcdMemberCommand",
-                "EtcdProxyCommands", "EtcdTools", "RuntimePosix",
+                "EtcdProxyCommands", "EtcdTools", "RuntimeCore", "RuntimePosix",
             ], isSmall: true),
         .executableTarget(
             name: "etcd-swift",
@@ -426,13 +427,14 @@ folder(
     [
         tests("RuntimeTests", ["RuntimeCore", "RuntimePosix"]),
         tests("CommandLineParserTests", ["CommandLineParser"]),
-        tests("EtcdConfigTests", ["CommandLineParser", "EtcdConfig"]),
+        tests("EtcdConfigTests", ["CommandLineParser", "EtcdConfig", "RuntimeCore"]),
     ])
 
 folder(
     "Tests/Protocols",
     [
         tests("JSONTests", ["JSON", "RuntimeCore"]),
+        tests("PEMTests", ["PEM", "RuntimeCore", asn1]),
         tests("RaftTests", ["Raft", "RuntimeCore", "Scenario"], exclude: ["testdata"]),
         tests("EtcdProtoTests", ["EtcdProto", "JSON", "Protobuf", "Raft", "RuntimeCore"]),
     ])
@@ -598,7 +600,7 @@ folder(
 folder(
     "Tests/Tools",
     [
-        tests("EtcdToolSupportTests", ["EtcdToolSupport"]),
+        tests("EtcdToolSupportTests", ["CommandLineParser", "EtcdToolSupport", "RuntimeCore"]),
         tests(
             "EtcdCtlTests",
             [
@@ -620,7 +622,7 @@ folder(
                 "EtcdDataDirectory", "EtcdDiagnosis", "EtcdHTTPClient", "EtcdNet", "EtcdProto",
                 "EtcdTLS", "RuntimeCore", "RuntimePosix",
             ] + nio),
-        tests("EtcdHelmHookTests", ["EtcdHelmHook", "EtcdProto"]),
+        tests("EtcdHelmHookTests", ["EtcdHelmHook", "EtcdProto", "JSON", "RuntimeCore"]),
     ])
 
 folder(
@@ -651,7 +653,8 @@ let fuzzed: [Target.Dependency] =
         "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdGRPC",
         "EtcdHTTP", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMVCC", "EtcdMembership", "EtcdNet",
         "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "EtcdTLS", "EtcdTransport",
-        "EtcdWAL", "JSON", "LoneMember", "Raft", "RuntimeCore", "Simulator", nioTesting,
+        "EtcdWAL", "JSON", "LoneMember", "PEM", "Raft", "RuntimeCore", "Simulator", asn1,
+        nioTesting,
     ] + nio
 if fuzzes {
     folder(

@@ -44,6 +44,28 @@ package struct PosixFileSystem: FileSystem, Sendable {
         }
     }
 
+    /// Throws if this process could not write to a file or into a directory, or could not create
+    /// it. Changes nothing.
+    ///
+    /// - Parameter isDirectory: if true, its parents may be missing, too.
+    package func checkWriting(_ path: String, isDirectory: Bool) throws(FileError) {
+        let operation = isDirectory ? "mkdir" : "open"
+        var place = path
+        var found = try info(place)
+        while found == nil, place == path || isDirectory, place != parentPath(of: place) {
+            place = parentPath(of: place)
+            found = try info(place)
+        }
+        guard let found else { throw fileError(.noSuchFileOrDirectory, operation, path) }
+        let needsDirectory = isDirectory || place != path
+        guard found.isDirectory == needsDirectory else {
+            throw fileError(needsDirectory ? .notDirectory : .isDirectory, operation, path)
+        }
+        guard access(place, needsDirectory ? W_OK | X_OK : W_OK) == 0 else {
+            throw lastError(place == path ? "open" : operation, path)
+        }
+    }
+
     package func createDirectory(_ path: String, permissions: UInt32) throws(FileError) {
         if try info(path)?.isDirectory == true { return }
         if let slash = path.lastIndex(of: "/"), slash > path.startIndex {

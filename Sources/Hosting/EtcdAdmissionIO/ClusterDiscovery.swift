@@ -154,6 +154,16 @@ package struct ClusterDiscovery: Sendable {
         }
     }
 
+    /// Throws if the TLS files for a discovery service of the v3 API cannot be loaded.
+    package static func checkFiles(of config: ServerConfig) throws(BootstrapError) {
+        guard case .registry(let settings) = config.discovery else { return }
+        do {
+            _ = try ClientSettings(settings, systemAuthorities).makeTLS()
+        } catch {
+            throw BootstrapError("cannot load the TLS files for discovery", cause: error)
+        }
+    }
+
     /// Trusts the CAs in the file that `SSL_CERT_FILE` names, if that variable is set, as Go does.
     private static var systemAuthorities: TLSOptions {
         var options = TLSOptions()

@@ -30,23 +30,29 @@ package struct GeneratedCertificate {
 
     /// Sets the paths of the certificate and the key in `settings`, and creates both files if one
     /// is missing. `side` is `client` or `peer`.
-    package func provide(_ settings: inout TLSSettings, _ side: String, hosts: [String]) throws {
+    ///
+    /// - Parameter creates: if false, missing files leave `settings` as they are.
+    package func provide(
+        _ settings: inout TLSSettings, _ side: String, hosts: [String], creates: Bool = true
+    ) throws {
         let directory = "\(dataDirectory)/fixtures/\(side)"
         let certificate = "\(directory)/cert.pem"
         let key = "\(directory)/key.pem"
-        settings.certFile = certificate
-        settings.keyFile = key
-        settings.clientCertFile = certificate
-        settings.clientKeyFile = key
         do {
-            try files.createDirectory(directory, permissions: 0o700)
-            if try files.info(certificate) != nil, try files.info(key) != nil { return }
-            try make(hosts, certificate, key)
+            if try files.info(certificate) == nil || files.info(key) == nil {
+                guard creates else { return }
+                try files.createDirectory(directory, permissions: 0o700)
+                try make(hosts, certificate, key)
+            }
         } catch {
             throw Failure(
                 description: "failed to get \(side) self-signed certs: \(error)",
                 adviceTopic: AdviceTopic(of: error))
         }
+        settings.certFile = certificate
+        settings.keyFile = key
+        settings.clientCertFile = certificate
+        settings.clientKeyFile = key
     }
 
     private func make(_ hosts: [String], _ certificate: String, _ key: String) throws {

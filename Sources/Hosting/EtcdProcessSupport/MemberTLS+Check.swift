@@ -1,45 +1,48 @@
-//  The part of `config check` that reads the TLS files.
+//  Predicts whether peers and clients accept the certificates of a member.
 
 package import EtcdConfig
 import EtcdTLS
 
 extension MemberTLS {
-    /// Loads the TLS files as a startup does, and verifies the member's certificates as its peers
-    /// and clients would. Creates no file.
-    ///
-    /// A certificate that every peer would reject is an error. Other rejections are warnings,
-    /// because the other side may trust other CAs, or use another address.
-    package static func problems(of config: ServerConfig) -> [ConfigProblem] {
-        let peer = problems(
+    /// Returns the paths of the TLS files that a member loads.
+    package static func files(of config: ServerConfig) -> [String] {
+        ([config.peerTLS] + (servesClientsWithTLS(config) ? [config.clientTLS] : [])).flatMap {
+            TLSOptions($0).files + [$0.crlFile]
+        }
+    }
+
+    /// Verifies the member's peer certificates as its peers would. A certificate that every peer
+    /// would reject is an error. Other rejections are warnings, because a peer may trust other CAs,
+    /// or use another address.
+    package static func peerProblem(of config: ServerConfig) -> ConfigProblem? {
+        problem(
             of: peerOptions(config.peerTLS, config), at: config.initialAdvertisePeerURLs,
             setting: "peer-cert-file", severity: { $0.isCertain ? .error : .warning })
-        guard servesClientsWithTLS(config) else { return peer }
-        // It is common that the trusted CA signs only the certificates of the clients.
-        return peer
-            + problems(
-                of: TLSOptions(config.clientTLS), at: config.advertiseClientURLs,
-                setting: "cert-file", severity: { $0.isCertain ? .warning : nil })
+    }
+
+    /// Verifies the member's certificate as a client would. It is common that the trusted CA signs
+    /// only the certificates of the clients, so an unknown issuer is no problem.
+    package static func clientProblem(of config: ServerConfig) -> ConfigProblem? {
+        guard servesClientsWithTLS(config) else { return nil }
+        return problem(
+            of: TLSOptions(config.clientTLS), at: config.advertiseClientURLs, setting: "cert-file",
+            severity: { $0.isCertain ? .warning : nil })
     }
 
     /// - Parameter severity: returns `nil` for a rejection that is no problem.
-    private static func problems(
+    private static func problem(
         of options: TLSOptions, at urls: [ConfigURL], setting: String,
         severity: (OwnCertificates.Rejection) -> ConfigProblem.Severity?
-    ) -> [ConfigProblem] {
-        let side = options.dials ? "peer" : "client"
-        do throws(TLSError) {
-            let hosts = urls.filter { $0.scheme.isSecure && !$0.scheme.isUnix }.map(\.host)
-            let rejections = try OwnCertificates(options).rejections(at: hosts)
-            guard let rejection = rejections.first(where: \.isCertain) ?? rejections.first,
-                let severity = severity(rejection)
-            else { return [] }
-            let message =
-                "\(side)s \(severity == .error ? "will" : "may") reject \(rejection.path): "
-                + "\(rejection.reason); see tls.md#if-a-certificate-is-rejected"
-            return [ConfigProblem(severity, setting: setting, message)]
-        } catch {
-            let message = "cannot load the \(side) TLS files: \(error)"
-            return [ConfigProblem(.error, setting: setting, message)]
-        }
+    ) -> ConfigProblem? {
+        let hosts = urls.filter { $0.scheme.isSecure && !$0.scheme.isUnix }.map(\.host)
+        // Files that cannot be loaded are reported where they are loaded.
+        guard let rejections = try? OwnCertificates(options).rejections(at: hosts),
+            let rejection = rejections.first(where: \.isCertain) ?? rejections.first,
+            let severity = severity(rejection)
+        else { return nil }
+        let message =
+            "\(options.dials ? "peer" : "client")s \(severity == .error ? "will" : "may") reject "
+            + "\(rejection.path): \(rejection.reason); see tls.md#if-a-certificate-is-rejected"
+        return ConfigProblem(severity, setting: setting, message)
     }
 }

@@ -15,35 +15,51 @@ package struct MemberTLS: Sendable {
     /// trusts the system's CAs.
     package let peer: TLSContext
     private let config: ServerConfig
+    private let directory: String
+    /// The settings, with the paths of the self-signed certificates that exist.
+    private let settings: (client: TLSSettings, peer: TLSSettings)
     private let rejections: TLSRejectionLog
 
-    /// Reads all TLS files, and creates self-signed certificates if they are configured. An error
-    /// that it throws must end the startup.
+    /// Reads all TLS files. An error that it throws must end the startup.
     ///
-    /// - Parameter directory: the directory of self-signed certificates; `nil` for the data
-    ///   directory.
-    package static func open(
-        _ config: ServerConfig, directory: String? = nil, logger: Logger
-    ) throws -> MemberTLS {
+    /// - Parameters:
+    ///   - directory: the directory of self-signed certificates.
+    ///   - creates: whether to create missing ones. Without it, nothing is written.
+    package init(_ config: ServerConfig, directory: String, creates: Bool = false, logger: Logger)
+        throws
+    {
         let generator = GeneratedCertificate(
-            dataDirectory: directory ?? config.dataDirectory, years: config.selfSignedCertYears,
-            logger: logger)
-        var peerSettings = config.peerTLS
-        if peerSettings.isGenerated {
-            try generator.provide(&peerSettings, "peer", hosts: config.listenPeerURLs.map(\.host))
+            dataDirectory: directory, years: config.selfSignedCertYears, logger: logger)
+        func provided(_ given: TLSSettings, _ side: String, _ urls: [ConfigURL]) throws
+            -> TLSSettings
+        {
+            var settings = given
+            guard given.isGenerated else { return given }
+            try generator.provide(&settings, side, hosts: urls.map(\.host), creates: creates)
+            return settings
         }
-        logSettings("peer", peerSettings, logger)
-        var clientSettings = config.clientTLS
-        if clientSettings.isGenerated {
-            try generator.provide(
-                &clientSettings, "client", hosts: config.listenClientURLs.map(\.host))
+        settings.peer = try provided(config.peerTLS, "peer", config.listenPeerURLs)
+        settings.client = try provided(config.clientTLS, "client", config.listenClientURLs)
+        client =
+            Self.servesClientsWithTLS(config)
+            ? try Self.context(TLSOptions(settings.client), "client", logger) : nil
+        peer = try Self.context(Self.peerOptions(settings.peer, config), "peer", logger)
+        self.config = config
+        self.directory = directory
+        rejections = TLSRejectionLog(logger: logger)
+    }
+
+    /// Creates the self-signed certificates that are missing, and logs the settings.
+    package func completed(logger: Logger) throws -> MemberTLS {
+        let lacksFiles = [settings.client, settings.peer].contains {
+            $0.isGenerated && $0.certFile.isEmpty
         }
-        logSettings("client", clientSettings, logger)
-        return MemberTLS(
-            client: servesClientsWithTLS(config)
-                ? try context(TLSOptions(clientSettings), "client", logger) : nil,
-            peer: try context(peerOptions(peerSettings, config), "peer", logger), config: config,
-            rejections: TLSRejectionLog(logger: logger))
+        let tls =
+            lacksFiles
+            ? try MemberTLS(config, directory: directory, creates: true, logger: logger) : self
+        Self.logSettings("peer", tls.settings.peer, logger)
+        Self.logSettings("client", tls.settings.client, logger)
+        return tls
     }
 
     static func servesClientsWithTLS(_ config: ServerConfig) -> Bool {
@@ -77,7 +93,7 @@ package struct MemberTLS: Sendable {
     package static func context(_ options: TLSOptions, _ side: String, _ logger: Logger) throws
         -> TLSContext
     {
-        try TLSContext(options) { notice in
+        let report: @Sendable (TLSNotice) -> Void = { notice in
             switch notice {
             case .reloaded(let files):
                 logger.info(
@@ -94,6 +110,11 @@ package struct MemberTLS: Sendable {
                         "files": .array(files.map { .string($0) }), "error": "\(error)",
                     ])
             }
+        }
+        do {
+            return try TLSContext(options, report: report)
+        } catch {
+            throw TLSError("cannot load the \(side) TLS files: \(error)")
         }
     }
 

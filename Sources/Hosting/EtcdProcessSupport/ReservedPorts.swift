@@ -34,43 +34,64 @@ package struct ReservedPorts: Sendable {
     /// The sockets that were not inherited from systemd.
     private var own: [BoundSocket] = []
 
-    /// Binds all addresses or none. Sockets of systemd units named `client`, `peer` or `metrics`
-    /// replace the configured addresses.
+    /// Binds all addresses or none. Sockets of systemd replace the configured addresses of their
+    /// kind: `client`, `peer` or `metrics`. That is their name, or else the kind of the URL that has
+    /// their port, because systemd 219 passes no names.
     ///
     /// - Parameter servesPeers: false for a proxy.
     package init(
         _ config: ServerConfig, servesPeers: Bool = true,
         inherited: [InheritedSocket], logger: Logger
     ) throws(ListenError) {
-        for socket in inherited where !["client", "peer", "metrics"].contains(socket.name) {
-            logger.warning(
-                """
-                ignored an inherited socket: its FileDescriptorName must be client, peer or \
-                metrics
-                """, metadata: ["name": "\(socket.name)"])
+        let urls = [
+            "peer": config.listenPeerURLs, "metrics": config.listenMetricsURLs,
+            "client": config.listenClientURLs + config.listenClientHTTPURLs,
+        ]
+        var given: [String: [Port]] = [:]
+        for each in inherited {
+            let socket = BoundSocket(inherited: each.descriptor)
+            let kinds = urls[each.name] != nil ? [each.name] : urls.keys.sorted()
+            let matches = [true, false].flatMap { comparesHost in
+                kinds.map { kind in
+                    let own = urls[kind, default: []].filter {
+                        socket.isBound(to: Self.address(of: $0), comparesHost: comparesHost)
+                    }
+                    return (kind: kind, urls: own)
+                }
+            }
+            guard
+                let match = matches.first(where: { !$0.urls.isEmpty })
+                    ?? urls[each.name].map({ (each.name, $0) })
+            else {
+                logger.warning(
+                    "ignored an inherited socket: no listen URL has its port",
+                    metadata: ["name": "\(each.name)"])
+                continue
+            }
+            given[match.kind, default: []].append(
+                Port(socket: socket, schemes: match.urls.map(\.scheme)))
         }
         do throws(ListenError) {
-            if servesPeers { peers = try bind(config.listenPeerURLs, "peer", inherited) }
-            clients = try bind(
-                config.listenClientURLs + config.listenClientHTTPURLs, "client", inherited)
-            metrics = try bind(config.listenMetricsURLs, "metrics", inherited)
+            if servesPeers { peers = try bind(config.listenPeerURLs, unless: given["peer"]) }
+            clients = try bind(urls["client", default: []], unless: given["client"])
+            metrics = try bind(config.listenMetricsURLs, unless: given["metrics"])
         } catch {
             release()
             throw error
         }
     }
 
-    private mutating func bind(
-        _ urls: [ConfigURL], _ kind: String, _ inherited: [InheritedSocket]
-    ) throws(ListenError) -> [Port] {
-        let given = inherited.filter { $0.name == kind }
-        if !given.isEmpty {
-            // Use duplicates. The inherited sockets must stay open in case the process restarts
-            // itself.
-            return try given.map { socket throws(ListenError) in
-                Port(
-                    socket: try BoundSocket(inherited: socket.descriptor).duplicate(),
-                    schemes: urls.map(\.scheme))
+    private static func address(of url: ConfigURL) -> ListenAddress {
+        url.scheme.isUnix ? .unix(path: url.path) : .tcp(host: url.host, port: Int(url.port))
+    }
+
+    private mutating func bind(_ urls: [ConfigURL], unless given: [Port]?) throws(ListenError)
+        -> [Port]
+    {
+        // Use duplicates. The inherited sockets must stay open in case the process restarts itself.
+        if let given {
+            return try given.map { port throws(ListenError) in
+                Port(socket: try port.socket.duplicate(), schemes: port.schemes)
             }
         }
         var ports: [Port] = []
@@ -89,9 +110,7 @@ package struct ReservedPorts: Sendable {
     )] {
         var groups: [(ListenAddress, [ConfigURL.Scheme])] = []
         for url in urls {
-            let address: ListenAddress =
-                url.scheme.isUnix
-                ? .unix(path: url.path) : .tcp(host: url.host, port: Int(url.port))
+            let address = address(of: url)
             let isFixed = url.scheme.isUnix || url.port != 0
             if isFixed, let index = groups.firstIndex(where: { $0.0 == address }) {
                 groups[index].1.append(url.scheme)

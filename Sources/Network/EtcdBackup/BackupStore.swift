@@ -98,6 +98,16 @@ extension BackupStore {
 }
 
 package enum BackupStores {
+    /// Throws if a file that the store needs cannot be used as it is now. Connects to nothing.
+    package static func checkFiles(of settings: BackupSettings, environment: [String: String])
+        throws(BackupError)
+    {
+        _ = try open(settings.location, settings.s3, environment: environment)
+        guard case .bucket = settings.location, !settings.s3.credentialsFile.isEmpty else { return }
+        try S3Profile(credentialsFile: settings.s3.credentialsFile, environment)
+            .checkCredentials(file: settings.s3.credentialsFile)
+    }
+
     /// Returns the store at a URL. Connects only when it is used.
     ///
     /// - Parameter environment: the variables of AWS's tools and of proxies.

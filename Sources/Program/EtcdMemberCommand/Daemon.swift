@@ -33,10 +33,8 @@ package enum Daemon {
         defer { AdmissionDriver.releaseDirectory() }
         // This changes the environment, so it comes before the logger starts its threads.
         let rootPassword = Result { try RootPassword.take(config.rootPassword) }
-        FileDescriptors.raiseLimit()
         // Check the thread limit before the logger is created, because the logger starts threads.
-        let threads = Processors.current.count + Processors.fixedThreads
-        if let problem = ThreadCheck.problem(starting: threads) {
+        if let problem = StartInputs.raiseLimits() {
             FileDescriptors.write("etcd-swift: \(problem)\n", to: STDERR_FILENO)
             return 1
         }
@@ -56,14 +54,16 @@ package enum Daemon {
         let systemd = ServiceManager()
         do {
             let rootPassword = try rootPassword.get()
-            if ServiceChoice.of(config, in: PosixFileSystem(), logger: logger) == .proxy {
+            let inputs = try StartInputs(config, logger: logger)
+            if inputs.choice == .proxy {
                 warnAboutRootPassword(ofProxy: config, logger)
                 let proxy = try await ProxyService(
-                    starting: config, systemd: systemd, logger: logger)
+                    starting: config, tls: inputs.tls, systemd: systemd, logger: logger)
                 return await proxy.runUntilStopped()
             }
             let member = try await MemberService(
-                starting: config, rootPassword: rootPassword, systemd: systemd, clock: clock,
+                starting: config, inputs, rootPassword: rootPassword, systemd: systemd,
+                clock: clock,
                 log: sink, logger: logger)
             return await member.runUntilStopped()
         } catch let restart as ProcessRestart {
@@ -108,7 +108,8 @@ package enum Daemon {
         warnAboutRootPassword(ofProxy: config, logger)
         do {
             let proxy = try await ProxyService(
-                starting: config, peerURLs: full.members.map(\.url.text), systemd: systemd,
+                starting: config, peerURLs: full.members.map(\.url.text),
+                tls: try ProxyService.loadTLS(config, logger: logger), systemd: systemd,
                 logger: logger)
             return await proxy.runUntilStopped()
         } catch {
@@ -147,8 +148,7 @@ package enum Daemon {
             },
             resolve: HostAddresses.resolve, sharesAuthority: SharedAuthority.exists,
             container: Platform.current == .host ? nil : MountedFiles())
-        host.checkCertificates = MemberTLS.problems
-        host.checkRootPassword = RootPassword.problems
+        host.exists = { access($0, F_OK) == 0 || errno != ENOENT }
         return host
     }
 }

@@ -32,18 +32,8 @@ enum RootPassword {
         return password
     }
 
-    /// Returns the error with which `take` would fail, for `config check`.
-    static func problems(_ source: RootPasswordSource) -> [ConfigProblem] {
-        do {
-            _ = try read(source)
-            return []
-        } catch {
-            return [ConfigProblem(.error, setting: variable, error.description)]
-        }
-    }
-
     /// Returns the password, or throws if it cannot be used exactly as given.
-    private static func read(_ source: RootPasswordSource) throws(BootstrapError) -> String {
+    static func read(_ source: RootPasswordSource) throws(BootstrapError) -> String {
         var place = variable
         do {
             let password: String

@@ -4,6 +4,8 @@ import CommandLineParser
 import EtcdConfig
 import EtcdLogging
 import EtcdMemberCommand
+import EtcdTools
+import Glibc
 import RuntimePosix
 
 enum MemberCommand {
@@ -62,9 +64,18 @@ enum MemberCommand {
     private static func load(_ words: [String], for purpose: ConfigLoader.Purpose) async -> Int32 {
         let flags = purpose == .run ? words : Array(words.dropFirst(2))
         Daemon.trapSignals()
+        let variables = ProcessEnvironment.variables
+        let start = purpose == .run ? nil : ServiceStart(flags: flags, environment: variables)
+        var host = Daemon.host
+        if let start { _ = chdir(start.service.resolve(".")) }
+        host.tryStart = { config in
+            if let start { InstalledService.takeRights(of: start.service) }
+            return StartInputs.problems(
+                of: config, service: start?.service, environment: start?.environment ?? variables)
+        }
         let outcome = ConfigLoader.load(
-            arguments: flags, environment: ProcessEnvironment.variables,
-            readFile: { try PosixFileSystem().readToEnd($0) }, host: Daemon.host, for: purpose,
+            arguments: start?.flags ?? flags, environment: start?.environment ?? variables,
+            readFile: { try PosixFileSystem().readToEnd($0) }, host: host, for: purpose,
             advise: { CommandLineAdvice.forMember(words, parsed: $0) })
         switch outcome {
         case .run(let config, let notices): return await Daemon.run(config, notices: notices)

@@ -42,13 +42,22 @@ package final class ProxyService: Sendable {
 
     // MARK: Start
 
+    /// Loads the TLS files of a proxy.
+    package static func loadTLS(_ config: ServerConfig, logger: Logger) throws -> MemberTLS {
+        _ = try MemberTLS.optionsAsClient(config).map {
+            try MemberTLS.context($0, "client", logger)
+        }
+        return try MemberTLS(config, directory: "\(config.dataDirectory)/proxy", logger: logger)
+    }
+
     /// Starts the proxy. It serves clients when this returns.
     ///
     /// - Parameter peerURLs: the peer URLs of the members, if the caller knows them. Otherwise they
     ///   come from the settings or the discovery service. The URLs that an earlier run has saved
     ///   take precedence over both.
     package init(
-        starting config: ServerConfig, peerURLs: [String]? = nil, systemd: ServiceManager,
+        starting config: ServerConfig, peerURLs: [String]? = nil, tls: MemberTLS,
+        systemd: ServiceManager,
         logger: Logger
     ) async throws {
         self.systemd = systemd
@@ -58,10 +67,10 @@ package final class ProxyService: Sendable {
             config, servesPeers: false, inherited: systemd.inheritedSockets, logger: logger)
         let files = PosixFileSystem()
         let file = ProxyClusterFile(directory: "\(config.dataDirectory)/proxy")
-        try DirectoryAccess.run(
+        try DirectoryAccess.create(
             DataDirectory(root: config.dataDirectory, walDirectory: ""), in: files, logger: logger)
         try files.createDirectory(file.directory, permissions: 0o700)
-        let tls = try MemberTLS.open(config, directory: file.directory, logger: logger)
+        let tls = try tls.completed(logger: logger)
         forwardingTLS = try MemberTLS.asClient(config, peer: tls.peer, logger: logger)
         loops = EventLoops(count: EventLoops.suitableCount)
         let discovery = ClusterDiscovery(

@@ -3,8 +3,10 @@
 import Crypto
 import CryptoExtras
 import FoundationEssentials
-import Protobuf
+import PEM
 package import RuntimeCore
+import SwiftASN1
+import X509
 
 /// The values of `sign-method`.
 package enum WebTokenAlgorithm: String, Sendable, CaseIterable {
@@ -29,15 +31,15 @@ package enum WebTokenKeyError: Error, Sendable, Hashable, CustomStringConvertibl
     case missingKey
     case keysDoNotMatch
     /// The file that the option names contains no key for the algorithm.
-    case unreadable(option: String, algorithm: String)
+    case unreadable(option: String, algorithm: String, cause: String)
 
     package var description: String {
         switch self {
         case .invalidOptions: "auth: invalid auth options"
         case .missingKey: "auth: missing key data"
         case .keysDoNotMatch: "auth: public and private keys don't match"
-        case .unreadable(let option, let algorithm):
-            "auth: \(option) is not a PEM file with a key for \(algorithm)"
+        case .unreadable(let option, let algorithm, let cause):
+            "auth: \(option) is not a PEM file with a key for \(algorithm): \(cause)"
         }
     }
 }
@@ -79,40 +81,33 @@ package struct WebTokenKey: Sendable {
             case .es256:
                 try Self.functions(
                     files.pair(
-                        open: { try P256.Signing.PublicKey(pemRepresentation: $0) },
-                        secret: { try P256.Signing.PrivateKey(pemRepresentation: $0) },
+                        open: { try P256.Signing.PublicKey(derRepresentation: $0) },
+                        secret: { try P256.Signing.PrivateKey(derRepresentation: $0) },
                         publicPart: \.publicKey, bytes: \.rawRepresentation),
                     sign: { try $0.signature(for: $1).rawRepresentation },
                     verify: { try $0.isValidSignature(.init(rawRepresentation: $1), for: $2) })
             case .es384:
                 try Self.functions(
                     files.pair(
-                        open: { try P384.Signing.PublicKey(pemRepresentation: $0) },
-                        secret: { try P384.Signing.PrivateKey(pemRepresentation: $0) },
+                        open: { try P384.Signing.PublicKey(derRepresentation: $0) },
+                        secret: { try P384.Signing.PrivateKey(derRepresentation: $0) },
                         publicPart: \.publicKey, bytes: \.rawRepresentation),
                     sign: { try $0.signature(for: $1).rawRepresentation },
                     verify: { try $0.isValidSignature(.init(rawRepresentation: $1), for: $2) })
             case .es512:
                 try Self.functions(
                     files.pair(
-                        open: { try P521.Signing.PublicKey(pemRepresentation: $0) },
-                        secret: { try P521.Signing.PrivateKey(pemRepresentation: $0) },
+                        open: { try P521.Signing.PublicKey(derRepresentation: $0) },
+                        secret: { try P521.Signing.PrivateKey(derRepresentation: $0) },
                         publicPart: \.publicKey, bytes: \.rawRepresentation),
                     sign: { try $0.signature(for: $1).rawRepresentation },
                     verify: { try $0.isValidSignature(.init(rawRepresentation: $1), for: $2) })
             case .edDSA:
                 try Self.functions(
                     files.pair(
-                        open: {
-                            try Curve25519.Signing.PublicKey(
-                                rawRepresentation: Ed25519File.key(
-                                    in: $0, after: Ed25519File.publicPrefix))
-                        },
-                        secret: {
-                            try Curve25519.Signing.PrivateKey(
-                                rawRepresentation: Ed25519File.key(
-                                    in: $0, after: Ed25519File.privatePrefix))
-                        }, publicPart: \.publicKey, bytes: \.rawRepresentation),
+                        open: { try Curve25519.Signing.PublicKey(derRepresentation: $0) },
+                        secret: { try Curve25519.Signing.PrivateKey(derRepresentation: $0) },
+                        publicPart: \.publicKey, bytes: \.rawRepresentation),
                     sign: { try $0.signature(for: $1) },
                     verify: { $0.isValidSignature($1, for: $2) })
             }
@@ -143,8 +138,8 @@ package struct WebTokenKey: Sendable {
     ) throws(WebTokenKeyError) -> Functions {
         // The "unsafe" initializers accept keys from 1024 bits on, which old clusters may have.
         let pair = try files.pair(
-            open: { try _RSA.Signing.PublicKey(unsafePEMRepresentation: $0) },
-            secret: { try _RSA.Signing.PrivateKey(unsafePEMRepresentation: $0) },
+            open: { try _RSA.Signing.PublicKey(unsafeDERRepresentation: $0) },
+            secret: { try _RSA.Signing.PrivateKey(unsafeDERRepresentation: $0) },
             publicPart: \.publicKey, bytes: \.derRepresentation)
         return functions(
             pair,
@@ -178,13 +173,19 @@ private struct KeyFiles {
     /// Parses the two files, of which one may be missing, and returns the keys. A missing public
     /// key is derived from the private key. Throws if the keys do not belong together.
     func pair<Public, Private>(
-        open: (String) throws -> Public, secret: (String) throws -> Private,
+        open: ([UInt8]) throws -> Public, secret: ([UInt8]) throws -> Private,
         publicPart: (Private) -> Public, bytes: (Public) -> Data
     ) throws(WebTokenKeyError) -> (open: Public, secret: Private?) {
-        let hidden = try read(privateKey, of: "priv-key", secret)
-        let shown = try read(publicKey, of: "pub-key") {
+        let hidden = try read(privateKey, of: "priv-key") {
+            try secret($0.documents(of: .privateKey)[0].derBytes)
+        }
+        let shown = try read(publicKey, of: "pub-key") { file in
+            let first = try file.documents(of: .publicKey, .certificate)[0]
             // As in etcd, EdDSA keys cannot be in a certificate.
-            try open(algorithm == .edDSA ? $0 : PublicKeyFile.key(in: $0))
+            guard algorithm != .edDSA, let certificate = try? Certificate(pemDocument: first) else {
+                return try open(first.derBytes)
+            }
+            return try open(certificate.publicKey.serializeAsPEM().derBytes)
         }
         guard let hidden else {
             guard let shown else { throw .missingKey }
@@ -195,37 +196,17 @@ private struct KeyFiles {
         return (own, hidden)
     }
 
-    private func read<Key>(_ file: Bytes?, of option: String, _ key: (String) throws -> Key)
+    private func read<Key>(_ file: Bytes?, of option: String, _ key: (PEMFile) throws -> Key)
         throws(WebTokenKeyError) -> Key?
     {
         guard let file else { return nil }
-        guard let key = try? key(file.text) else {
-            throw .unreadable(option: option, algorithm: algorithm.rawValue)
+        do {
+            return try key(PEMFile(file.array))
+        } catch {
+            throw .unreadable(
+                option: option, algorithm: algorithm.rawValue,
+                cause: (error as? PEMError)?.description ?? "the key is of another type, or damaged"
+            )
         }
-        return key
-    }
-}
-
-/// The DER prefixes of Ed25519 keys in PKCS #8 and SubjectPublicKeyInfo (RFC 8410), which are
-/// constant.
-private enum Ed25519File {
-    struct Unreadable: Error {}
-
-    static let privatePrefix: [UInt8] = [
-        0x30, 0x2E, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2B, 0x65, 0x70, 0x04, 0x22, 0x04,
-        0x20,
-    ]
-    static let publicPrefix: [UInt8] = [
-        0x30, 0x2A, 0x30, 0x05, 0x06, 0x03, 0x2B, 0x65, 0x70, 0x03, 0x21, 0x00,
-    ]
-
-    static func key(in pem: String, after prefix: [UInt8]) throws -> [UInt8] {
-        let lines = pem.split { $0 == "\n" || $0 == "\r\n" || $0 == "\r" }
-        guard let begin = lines.firstIndex(where: { $0.hasPrefix("-----BEGIN ") }),
-            let end = lines[begin...].firstIndex(where: { $0.hasPrefix("-----END ") }),
-            let der = ProtobufJSON.readBase64(Bytes(lines[(begin + 1)..<end].joined())),
-            der.count == prefix.count + 32, der.prefix(prefix.count) == Bytes(prefix)
-        else { throw Unreadable() }
-        return der.dropFirst(prefix.count).array
     }
 }

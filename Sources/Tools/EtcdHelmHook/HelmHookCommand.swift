@@ -76,7 +76,7 @@ package enum HelmHookCommand {
 private struct HelmHook {
     /// How long a step is retried while it fails for the same reason. This is enough time for a pod
     /// to restart, or for a member to join.
-    private static let patience = Duration.seconds(40)
+    private static let patience = Duration.seconds(50)
     private static let certificateSeconds: Double = 100 * 365 * 86_400
 
     private let release: String

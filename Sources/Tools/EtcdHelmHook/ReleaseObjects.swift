@@ -11,8 +11,8 @@ struct PodSettings: Sendable {
 
     /// A checksum of the pod template. A pod restarts if the new template has another checksum.
     var checksum = ""
-    /// The environment variables that have a literal value. References such as `$(ETCD_NAME)` are
-    /// not expanded.
+    /// The environment variables that have a literal value. References to each other are expanded,
+    /// but not those to a variable with `valueFrom`, such as `$(ETCD_NAME)`.
     var variables: [String: String] = [:]
     /// The names of the environment variables that use `valueFrom`, whose values the hook cannot
     /// see.
@@ -100,7 +100,7 @@ extension PodSettings {
         for variable in container?["env"]?.elements ?? [] {
             guard let name = variable["name"]?.text else { continue }
             if variable["valueFrom"] == nil {
-                variables[name] = variable["value"]?.text ?? ""
+                variables[name] = expanded(variable["value"]?.text ?? "")
             } else {
                 indirectVariables.insert(name)
             }
@@ -116,6 +116,13 @@ extension PodSettings {
         peerSecret = volumes?.element(named: "peer")?["secret"]?["secretName"]?.text
         authSecret = volumes?.element(named: "auth")?["secret"]?["secretName"]?.text
         isEphemeral = volumes?.element(named: "data")?["emptyDir"] != nil
+    }
+
+    /// Replaces `$$` and the references to earlier variables, as Kubernetes does.
+    private func expanded(_ text: String) -> String {
+        text.replacing(#/\$\$|\$\(([^)]*)\)/#) { match in
+            match.1.map { variables[String($0)] ?? String(match.0) } ?? "$"
+        }
     }
 }
 

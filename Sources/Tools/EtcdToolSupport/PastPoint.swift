@@ -19,9 +19,23 @@ package enum PastPoint: Sendable, Equatable {
     /// - Parameter flag: the name of the flag, without dashes.
     package init(_ flag: String, of invocation: ToolInvocation) throws(ToolError) {
         let text = invocation.text(flag)
-        // The colon of the zone and the seconds may be omitted.
-        var time = text
-        if let sign = text.dropLast(4).last, sign == "+" || sign == "-" {
+        guard let point = PastPoint(text) else {
+            throw ToolError(
+                "--\(flag) \"\(text)\" is not a revision such as 42, a time with its zone such as "
+                    + "2026-12-22T07:00Z, or an age in d, h, m and s such as \"10m ago\"",
+                exitCode: ToolExit.badArguments)
+        }
+        self = point
+    }
+
+    package init?(_ given: String) {
+        let text = String(file: Array(given.utf8)).trimmingBlanks
+        // Blanks may stand for the T and before the zone. The colon of the zone and the seconds may
+        // be omitted.
+        var time = text.uppercased()
+        if time.dropFirst(10).first == " " { time.replace(" ", with: "T", maxReplacements: 1) }
+        for zone in ["Z", "+", "-"] { time.replace(" " + zone, with: zone) }
+        if let sign = time.dropLast(4).last, sign == "+" || sign == "-" {
             time.insert(":", at: time.index(time.endIndex, offsetBy: -2))
         }
         let full = String(time.prefix(16)) + ":00" + String(time.dropFirst(16))
@@ -32,10 +46,7 @@ package enum PastPoint: Sendable, Equatable {
         } else if text.hasSuffix(" ago"), let age = Self.nanoseconds(in: text.dropLast(4)) {
             self = .age(nanoseconds: age)
         } else {
-            throw ToolError(
-                "--\(flag) \"\(text)\" is not a revision such as 42, a time with its zone such as "
-                    + "2026-12-22T07:00Z, or an age in d, h, m and s such as \"10m ago\"",
-                exitCode: ToolExit.badArguments)
+            return nil
         }
     }
 

@@ -24,8 +24,6 @@ package struct InstalledMember {
     static let requiredDirectoryFlag = ToolFlag.text(
         "data-dir", "The data directory; required.", placeholder: "DIR")
 
-    private static let units = "/etc/systemd/system"
-
     /// The `ETCD_*` variables, completed by `--config-file`, or else by the member's service. `nil`
     /// for etcd's tools, and after a `problem`.
     private(set) var machineSettings: MemberSettings?
@@ -51,7 +49,7 @@ package struct InstalledMember {
         }
         do {
             var file = given ?? environment["ETCD_CONFIG_FILE"]
-            let service = isHost ? try Self.service(reading: file) : nil
+            let service = isHost ? try InstalledService.find(reading: file) : nil
             if file == nil, isHost, access(MemberSettings.packagedFile, F_OK) == 0 {
                 file = MemberSettings.packagedFile
             }
@@ -67,32 +65,6 @@ package struct InstalledMember {
             problem = ToolError("cannot use the member's configuration: \(reason)")
             if given != nil, let problem { throw problem }
         }
-    }
-
-    /// Returns the service that runs the member; if `file` is given, only one that reads this file.
-    private static func service(reading file: String?) throws(ToolError) -> ServiceUnit? {
-        let files = PosixFileSystem()
-        // Until its last step, `migrate` blocks our service, and has a drop-in file in etcd's.
-        let isBlocked = files.resolved("\(units)/etcd-swift.service.d/migration.conf") != nil
-        let switched = ((try? files.list(units)) ?? []).filter { folder in
-            let names = isBlocked ? try? files.list("\(units)/\(folder)") : nil
-            return names?.contains { $0.hasPrefix("zz-etcd-swift.conf") } == true
-        }
-        let names = isBlocked ? switched.map { String($0.dropLast(2)) } : ["etcd-swift"]
-        let services = names.compactMap(show)
-        if let file { return services.first { $0.files.contains(files.resolved(file) ?? file) } }
-        if services.count == 1 || !isBlocked { return services.first }
-        throw ToolError("cannot tell which service runs the migrated member; add --config-file")
-    }
-
-    /// Asks systemd, which knows the drop-in files and the specifiers of a unit.
-    private static func show(_ name: String) -> ServiceUnit? {
-        guard access("/run/systemd/system", F_OK) == 0,
-            let pipe = popen("systemctl show \(Bytes(name).shellText) 2>/dev/null", "re")
-        else { return nil }
-        defer { pclose(pipe) }
-        let output = AnyIterator { UInt8(exactly: fgetc(pipe)) }
-        return ServiceUnit(shown: String(decoding: Array(output), as: UTF8.self))
     }
 
     /// Whether `--data-dir`, if it is given, is the directory that the settings name.

@@ -8,6 +8,9 @@ struct MissingFile: Error, CustomStringConvertible {
     var description: String { "open \(path): no such file or directory" }
 }
 
+/// A host on which the member has data, whatever its directory is called.
+var withData: ConfigHost { ConfigHost(isInitialized: { _, _ in true }) }
+
 func load(
     _ arguments: [String], _ environment: [String: String] = [:], files: [String: String] = [:],
     host: ConfigHost = ConfigHost(), for purpose: ConfigLoader.Purpose = .run

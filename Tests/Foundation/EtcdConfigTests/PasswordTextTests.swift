@@ -72,7 +72,7 @@ import Testing
     func identities() throws {
         let key = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX"
         #expect(
-            try AgeKey.identities(in: "\u{FEFF}# created\r\n\(key)\r\n")
+            try AgeKey.identities(in: String(file: Array("\u{FEFF}# created\r\n\(key)\r\n".utf8)))
                 == AgeKey.identities(in: key))
     }
 }

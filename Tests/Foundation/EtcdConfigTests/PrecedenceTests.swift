@@ -160,25 +160,30 @@ struct ConfigFileTests {
             (#"ETCD_NAME={"maxsize": 100}"#, #"{"maxsize": 100}"#),
         ])
     func likeSystemd(_ text: String, _ name: String) {
-        let outcome = load(["--config-file=/c"], files: ["/c": text])
+        let outcome = load(["--config-file=/c"], files: ["/c": text], host: withData)
         #expect(started(outcome)?.name == name)
     }
 
-    @Test("UTF-16 with a byte order mark is accepted, other binary data is not")
+    @Test("YAML may be in UTF-16, as for etcd; other encodings are errors, except in comments")
     func encodings() {
         func name(_ bytes: [UInt8]) -> ConfigOutcome {
             ConfigLoader.load(
                 arguments: ["--config-file=/c"], environment: [:], readFile: { _ in bytes })
         }
-        for text in ["name: é", "ETCD_NAME=é"] {
-            let units = ("\u{FEFF}" + text).utf16
-            #expect(
-                started(name(units.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] }))?.name == "é")
-            #expect(
-                started(name(units.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }))?.name == "é")
+        for (low, high) in [(0, 8), (8, 0)] {
+            func utf16(_ text: String) -> [UInt8] {
+                ("\u{FEFF}" + text).utf16.flatMap {
+                    [UInt8($0 >> low & 255), UInt8($0 >> high & 255)]
+                }
+            }
+            #expect(started(name(utf16("name: é")))?.name == "é")
+            #expect(failure(name(utf16("ETCD_NAME=é"))).message.contains("save it as UTF-8"))
         }
-        let latin = failure(name(Array("ETCD_NAME=Z".utf8) + [0xFC]))
-        #expect(latin.message.contains("/c: the file is not UTF-8 text"))
+        for (text, place) in [("ETCD_NAME=Z", "/c:2: ETCD_NAME"), ("name: Z", "/c: line 2: name")] {
+            let message = failure(name([0x23, 0xFC, 10] + text.utf8 + [0xFC])).message
+            #expect(message.contains(place) && message.contains("not UTF-8 text"), "\(message)")
+            #expect(started(name([0x23, 0xFC, 10] + text.utf8))?.name == "Z")
+        }
     }
 
     @Test("the output of `config print` loads as the same values")
@@ -188,10 +193,11 @@ struct ConfigFileTests {
             #"{"a": 1}"#,
         ]
         for name in names {
-            let first = load(["--name", name], for: .print)
+            let first = load(["--name", name], host: withData, for: .print)
             guard case .report(let text, exitCode: 0) = first else { return #expect(Bool(false)) }
             #expect(
-                started(load(["--config-file=/c"], files: ["/c": text]))?.name == name, "\(text)")
+                started(load(["--config-file=/c"], files: ["/c": text], host: withData))?.name
+                    == name, "\(text)")
         }
     }
 

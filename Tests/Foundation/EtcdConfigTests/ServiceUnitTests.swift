@@ -58,6 +58,34 @@ import Testing
         #expect([found["name"], found.dataDirectory, found.walDirectory] == expected)
     }
 
+    @Test("The files are read as by the release of systemd that runs the service")
+    func release() throws {
+        for (version, expected) in [("219", "ab"), ("v252.39-1~deb12u2", "a\\b"), ("254", "c")] {
+            let shown = "Version=\(version)\nExecStart=x\nEnvironmentFiles=/e (ignore_errors=yes)"
+            let variables = try ServiceUnit(shown: shown)?.variables { _ in
+                Array("ETCD_NAME='a\\b'\n# \\\nETCD_NAME=c".utf8)
+            }
+            #expect(variables == ["ETCD_NAME": expected])
+        }
+    }
+
+    @Test("The sandbox hides some paths, and lets the service write to few")
+    func sandbox() throws {
+        let shown = """
+            ExecStart=x\nProtectSystem=strict\nProtectHome=yes\nPrivateTmp=yes\nStateDirectory=e
+            ReadWritePaths=-/data/ /wal
+            """
+        let service = try #require(ServiceUnit(shown: shown))
+        for (path, writes, cause) in [
+            ("/var/lib/e", true, nil), ("/data/x", true, nil), ("/wal", true, nil),
+            ("/etc/key", false, nil), ("/var/lib/etcd", true, "ReadWritePaths"),
+            ("/root/key", false, "ProtectHome"), ("/tmp/key", false, "PrivateTmp"),
+        ] {
+            let obstacle = service.obstacle(to: [path], writes: writes)
+            #expect(cause.map { obstacle?.contains($0) == true } ?? (obstacle == nil), "\(path)")
+        }
+    }
+
     @Test(
         "A value that a shell computes is not guessed",
         arguments: [

@@ -7,7 +7,7 @@ import Testing
 @Suite("YAML files", .oneAtATime)
 struct YAMLFileTests {
     private static func outcome(_ text: String) -> ConfigOutcome {
-        load(["--config-file=/c"], files: ["/c": text])
+        load(["--config-file=/c"], files: ["/c": text], host: withData)
     }
 
     @Test(

@@ -1,5 +1,8 @@
 //  Certificates, which are read before any authentication, and revocation lists.
 
+import PEM
+import SwiftASN1
+
 @testable import EtcdTLS
 
 enum CertificateFuzzing {
@@ -42,7 +45,9 @@ enum CertificateFuzzing {
 
     /// Reads the input as a file of revocation lists, and as one of certificates.
     static func revocationList(_ input: [UInt8]) -> Bool {
-        for der in PEMText.certificates(in: input) { _ = try? X509Certificate(der: der) }
+        for each in (try? PEMFile(input).authorities()) ?? [] {
+            _ = try? X509Certificate(der: each.derBytes)
+        }
         return (try? RevocationList(input)) != nil
     }
 }

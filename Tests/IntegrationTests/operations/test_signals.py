@@ -14,6 +14,7 @@ import harness
 import rawhttp
 from discovering import Seeker
 from notify_socket import NotifySocket
+from tls_member import SecureMember, curl
 from watching import Watch
 
 only_ours = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd 3.4 does not do this")
@@ -160,12 +161,56 @@ def test_watchdog(tmp_path):
 
 
 @only_ours
-def test_socket_activation():
-    """systemd opens the client port, and connections that arrive before the startup are served."""
+def test_watchdog_during_the_check_for_corruption(tmp_path, closing):
+    first, second = closing(harness.Cluster(2)).start().members
+    for member in (first, second):
+        member.kill()
+    with NotifySocket(tmp_path) as systemd, socket.create_server(harness.address_of(second.peer)) as peer:
+        first.environment = {"NOTIFY_SOCKET": systemd.path, "WATCHDOG_USEC": "100000"}
+        first.start(extra=["--feature-gates=InitialCorruptCheck=true"])
+        peer.settimeout(harness.READY_SECONDS)
+        # The peer closes all connections, but leaves the request for its hash open.
+        while b"hashkv" not in (connection := closing(peer.accept()[0])).recv(4096):
+            connection.close()
+            systemd.collect(0.01)
+        systemd.collect(0.1)
+        for _ in range(3):
+            systemd.lines.clear()
+            assert systemd.collect(harness.READY_SECONDS, "WATCHDOG=1")
+        assert "initial corruption check" not in first.current_log()
+
+
+@only_ours
+def test_inherited_socket_of_a_tls_url_takes_no_plain_text(closing):
+    member = closing(SecureMember("infra0", client_flags=["--auto-tls"]))
+    helper = str(harness.ROOT / "Tests/IntegrationTests/support/activate.py")
+    member.wrapper = [sys.executable, helper, ",".join(f"client={url.split('//')[1]}" for url in (member.secure, member.client))]
+    member.start().wait_ready()
+    assert curl(f"{member.secure}/version")[0] == 200
+    assert curl(f"{member.secure.replace('https', 'http')}/version")[0] != 200
+
+
+@only_ours
+def test_wildcard_includes_ipv4_with_bindv6only(closing):
+    if harness.run(["unshare", "--net", "sh", "-c", "ip link set lo up && echo 1 >/proc/sys/net/ipv6/bindv6only"]).returncode:
+        pytest.skip("needs a network namespace with IPv6")
+    member = closing(harness.Member("infra0"))
+    member.wrapper = ["unshare", "--net", "sh", "-ec",
+                      'ip link set lo up; echo 1 >/proc/sys/net/ipv6/bindv6only; exec "$@"', "sh"]
+    member.start(extra=["--listen-client-urls", member.client.replace("127.0.0.1", "0.0.0.0")])
+    harness.eventually(lambda: "ready to serve client requests" in member.log(), harness.READY_SECONDS, "the startup")
+    assert harness.run(["nsenter", "-t", str(member.pid), "-n", "curl", "-sf", f"{member.client}/version"]).returncode == 0
+
+
+@only_ours
+@pytest.mark.parametrize("name", ["client", "unknown"])
+def test_socket_activation(name):
+    """systemd opens the client port, and connections that arrive before the startup are served. systemd 219 does not
+    name the socket."""
     member = harness.Member("infra0")
     host, port = member.address
     helper = str(harness.ROOT / "Tests/IntegrationTests/support/activate.py")
-    member.wrapper = [sys.executable, helper, f"client={host}:{port}"]
+    member.wrapper = [sys.executable, helper, f"{name}={host}:{port}"]
     member.start()
     try:
         member.wait_ready()

@@ -433,7 +433,9 @@ def test_wrapper_script_is_changed_by_hand(set_up):
 @pytest.mark.parametrize("change, message", [
     (f"mv {UNIT}.d/override.conf {UNIT}.d/zzz.conf; systemctl daemon-reload", "cannot keep the command"),
     ("echo 'election-timeout: 1' >> /etc/etcd/etcd.yml", "rejects the configuration"),
-], ids=["later drop-in", "configuration"])
+    ("printf 'listen-metrics-urls: https://127.0.0.1:2381\\nclient-transport-security: {auto-tls: true, ca-file: %s}' "
+     "/etc/ssl/certs/ca-certificates.crt >> /etc/etcd/etcd.yml", "rejects the configuration"),
+], ids=["later drop-in", "configuration", "old CA file"])
 def test_refusal_leaves_etcd_running(set_up, change, message):
     alone = with_keys(set_up(), OVERRIDE)
     alone.shell(change)

@@ -3,6 +3,7 @@ unit, upgraded, removed and purged in a Debian system of its own."""
 
 import json
 import os
+import random
 import re
 import shutil
 import signal
@@ -292,6 +293,67 @@ def test_lifecycle_of_a_package(root, deb, newer_deb):
     assert "etcd-swift" not in root.file("/etc/passwd").read_text()
     left = sorted(f for f in root.files() - before if "etcd-swift" in f)
     assert left == []
+
+
+LINES = [
+    "ETCD_CORS=a,b", " ETCD_CORS = 'a, b' ", 'ETCD_CORS="a,\\\nb"', "ETCD_CORS=a,\\\nb", 'ETCD_CORS="a,\nb"', "ETCD_CORS=a\\b",
+    "ETCD_CORS='a\\b'", 'ETCD_CORS="a\\b\\$c\\\\"', "ETCD_CORS=\"a\" 'b' c", "ETCD_CORS=a # b", "ETCD_CORS=", "ETCD_CORS=\x1b",
+    'ETCD_MAX_WALS="7"', "ETCD_NAME=成员", "ETCD_NAME=", "ETCD_AUTO_TLS=true", "ETCD_BACKUP_URL=/var/lib/etcd-swift/b",
+    "backup-url=/b", "QUOTA_BACKEND_BYTES=9", "etcd_debug=true", "export ETCD_DEBUG=true", "GOMAXPROCS=2", "OTHER=\udcc5\udce4",
+    "[member]", "", "# a comment", "; a=\"", "# C:\\", "# \udcc5\udce4\udcd6\udcc3", "\ufeffETCD_PRE_VOTE=false"]
+
+
+@pytest.mark.parametrize("cases", [25, 400])
+@pytest.mark.long_except("25")
+def test_service_runs_with_what_was_checked(closing, deb, cases):
+    try:
+        root = closing(debian_root.make())
+    except debian_root.NotPossible as reason:
+        pytest.skip(str(reason))
+    if not root.boot():
+        pytest.skip("systemd does not boot in systemd-nspawn here")
+    install(root, deb)
+
+    def check(content):
+        root.file(CONF).write_bytes(content.encode(errors="surrogateescape"))
+        return root.run("etcd-swift", "config", "check", "--config-file", CONF)
+
+    def values(printed):
+        return [line for line in printed.splitlines() if re.match(r"#?ETCD_", line)]
+
+    # The start refuses what the check refuses.
+    refused = check("client-cert-auth=true\n")
+    assert refused.returncode == 1 and 'correct: ETCD_CLIENT_CERT_AUTH="true"' in refused.stdout
+    assert root.run("systemctl", "start", "etcd-swift").returncode == 1
+    root.run("systemctl", "stop", "etcd-swift", check=True)
+    # The check has the rights and the sandbox of the service, although root runs it.
+    root.run("sh", "-ec", "install -m 600 /dev/null /etc/secret; echo p >/etc/secret; install -d -o etcd-swift /srv/data",
+             check=True)
+    for line, cause in [("ETCD_ROOT_PASSWORD_FILE=/etc/secret", "Permission denied"), ("ETCD_DATA_DIR=/srv/data", "ReadWritePaths=")]:
+        refused = check(line)
+        assert refused.returncode == 1 and cause in refused.stdout, refused
+    assert check("ETCD_AUDIT_LOG=/var/log/etcd-swift/audit").returncode == 0
+
+    # This unit prints the settings that it gets from systemd's parser.
+    unit = root.file("/lib/systemd/system/etcd-swift.service").read_text()
+    root.file("/etc/systemd/system/printer.service").write_text(
+        "[Service]\nType=oneshot\nStandardOutput=file:/run/printed\nExecStart=/usr/bin/etcd-swift config print\n"
+        + "".join(re.findall(r"(?m)^Environment(?:File)?=(?!ETCD_SWIFT_).*\n", unit)) + "[Unit]\nStartLimitIntervalSec=0\n")
+    passed = 0
+    for _ in range(cases):
+        text = random.choice(["", "\ufeff"]) + "\n".join(random.choices(LINES, k=3)) + "\n"
+        text = text.replace("\n", random.choice(["\n", "\r\n"]))
+        if check(text).returncode != 0:
+            continue
+        shown = root.run("etcd-swift", "config", "print", "--config-file", CONF, check=True).stdout
+        # Without systemd's help, too, the file means the same.
+        root.run("cp", CONF, "/root/copy", check=True)
+        own = root.run("etcd-swift", "config", "print", "--config-file", "/root/copy", check=True).stdout
+        real = root.run("sh", "-ec", "rm -f /run/printed; systemctl start printer; cat /run/printed", check=True).stdout
+        assert values(real) == values(shown), repr(text)
+        assert {line for line in values(own) if line[0] != "#"} <= set(values(real)), repr(text)
+        passed += 1
+    assert cases / 8 < passed < cases
 
 
 def test_rpm(tmp_path_factory):

@@ -76,11 +76,13 @@ struct FirstStartTests {
             Issue.record("\(outcome)")
             return
         }
-        if config.proxy.mode == .on {
-            _ = try await ProxyService(starting: config, systemd: ServiceManager(), logger: .silent)
+        let inputs = try StartInputs(config, logger: .silent)
+        if inputs.choice == .proxy {
+            _ = try await ProxyService(
+                starting: config, tls: inputs.tls, systemd: ServiceManager(), logger: .silent)
         } else {
             _ = try await MemberService(
-                starting: config, rootPassword: nil, systemd: ServiceManager(),
+                starting: config, inputs, rootPassword: nil, systemd: ServiceManager(),
                 clock: SystemClock(),
                 log: LogSink([], level: .error), logger: .silent)
         }

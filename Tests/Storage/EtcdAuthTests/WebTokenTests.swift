@@ -62,10 +62,7 @@ struct WebTokenTests {
         #expect(verifier.info(of: token, now: Self.at(0)) == Self.info)
         let cut = String(certificate.prefix(certificate.count / 2))
         for bad in [cut, certificate.replacing("MII", with: "MIJ")] {
-            #expect(
-                throws: WebTokenKeyError.unreadable(
-                    option: "pub-key", algorithm: algorithm.rawValue)
-            ) { _ = try Self.tokens(algorithm, nil, bad) }
+            Self.expectUnreadable("pub-key", algorithm, nil, bad, cause: "damaged")
         }
     }
 
@@ -156,14 +153,41 @@ struct WebTokenTests {
         #expect(throws: WebTokenKeyError.keysDoNotMatch) {
             _ = try Self.tokens(.rs256, TokenKeys.rsa, TokenKeys.otherRSAPublic)
         }
-        #expect(throws: WebTokenKeyError.unreadable(option: "priv-key", algorithm: "ES256")) {
-            _ = try Self.tokens(.es256, TokenKeys.rsa)
+        Self.expectUnreadable("priv-key", .es256, TokenKeys.rsa, nil, cause: "another type")
+        Self.expectUnreadable("pub-key", .rs256, nil, "no key", cause: "no block")
+        Self.expectUnreadable("priv-key", .edDSA, TokenKeys.es256, nil, cause: "another type")
+        Self.expectUnreadable(
+            "priv-key", .rs256, TokenKeys.rsaPublic, TokenKeys.rsa, cause: "swapped")
+    }
+
+    @Test("take their keys in every form in which they are saved", arguments: keyPairs)
+    func savedForms(algorithm: WebTokenAlgorithm, secret: String, open: String) throws {
+        func wide(_ pem: String) -> String {
+            let lines = pem.split(separator: "\n")
+            let body = Array(lines.dropFirst().dropLast().joined())
+            let rows = stride(from: 0, to: body.count, by: 76).map {
+                String(body[$0...].prefix(76))
+            }
+            return ([String(lines[0])] + rows + [String(lines[lines.count - 1])])
+                .joined(separator: "\r\n")
         }
-        #expect(throws: WebTokenKeyError.unreadable(option: "pub-key", algorithm: "RS256")) {
-            _ = try Self.tokens(.rs256, nil, "no key")
+        let forms: [(String) -> String] = [
+            wide, { $0.replacing("-----\n", with: "----- \n") + " " }, { "\u{FEFF}# key\n\n" + $0 },
+        ]
+        for form in forms {
+            let token = try Self.tokens(algorithm, form(secret)).make(Self.info, now: Self.at(0))
+            let verifier = try Self.tokens(algorithm, nil, form(open))
+            #expect(verifier.info(of: token, now: Self.at(0)) == Self.info)
         }
-        #expect(throws: WebTokenKeyError.unreadable(option: "priv-key", algorithm: "EdDSA")) {
-            _ = try Self.tokens(.edDSA, TokenKeys.es256)
-        }
+    }
+
+    private static func expectUnreadable(
+        _ option: String, _ algorithm: WebTokenAlgorithm, _ secret: String?, _ open: String?,
+        cause: String
+    ) {
+        let error = #expect(throws: WebTokenKeyError.self) { try tokens(algorithm, secret, open) }
+        let text = error?.description ?? ""
+        let start = "auth: \(option) is not a PEM file with a key for \(algorithm.rawValue): "
+        #expect(text.hasPrefix(start) && text.contains(cause), "\(text)")
     }
 }

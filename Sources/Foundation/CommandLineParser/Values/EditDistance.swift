@@ -25,14 +25,19 @@ package func editDistance(_ left: String, _ right: String) -> Int {
     return row[target.count]
 }
 
+/// Returns the candidates closest to `name`, if they are close enough for a typing error.
+package func similar(to name: String, among candidates: [String]) -> [String] {
+    let length = name.count
+    let limit = length < 3 ? 0 : max(1, min(3, length / 4))
+    let near = candidates.filter { abs($0.count - length) <= limit }
+        .map { (distance: editDistance(name, $0), name: $0) }
+    let best = min(limit, near.map(\.distance).min() ?? limit)
+    return near.filter { $0.distance == best }.map(\.name)
+}
+
 /// Returns the candidate closest to `name`, if it is close enough for a typing error and no other
 /// one is equally close.
 package func closest(to name: String, among candidates: [String]) -> String? {
-    let limit = name.count < 3 ? 0 : max(1, min(3, name.count / 4))
-    let near = candidates.map { (distance: editDistance(name, $0), name: $0) }
-        .filter { $0.distance <= limit }
-    guard let best = near.min(by: { $0.distance < $1.distance }),
-        near.count(where: { $0.distance == best.distance }) == 1
-    else { return nil }
-    return best.name
+    let found = similar(to: name, among: candidates)
+    return found.count == 1 ? found[0] : nil
 }

@@ -9,6 +9,10 @@ package struct ValueRepair {
     private(set) var extras: [String] = []
     /// The corrections that it needs, such as `add http://`.
     package private(set) var instructions: [String] = []
+    /// The other settings in the value, as when two lines or two arguments have become one.
+    private(set) var swallowed: [(setting: Setting, text: String)] = []
+    /// Whether `text` is no correction, because only the operator knows the value.
+    private(set) var needsValue: Bool = false
 
     static let quotes = "the quotes"
 
@@ -26,6 +30,8 @@ package struct ValueRepair {
                 text = copied.corrected.trimmingBlanks
             }
         }
+        if !setting.hasPassword { removeSettings() }
+        if isPath || setting.name == "backup-url" { checkPath() }
         let bare = Self.withoutQuotes(text, keepsInnerOnes: setting.kind == .string && !isPath)
         if bare != text, given.withoutQuotes != given { extras.append(Self.quotes) }
         text = bare
@@ -49,6 +55,33 @@ package struct ValueRepair {
         if extras.isEmpty { return nil }
         let verb = extras.count > 1 || extras == [Self.quotes] ? "are" : "is"
         return "\(extras.joined(separator: " and ")) \(verb) part of \(subject)"
+    }
+
+    private mutating func removeSettings() {
+        swallowed = Setting.mentioned(in: text)
+        guard let first = swallowed.first?.setting else { return }
+        let start = ["--\(first.name)", "ETCD_"].compactMap { text.firstRange(of: $0)?.lowerBound }
+        text = text[..<(start.min() ?? text.startIndex)].trimmingBlanks
+        extras.append("the setting \(first.name)")
+        needsValue = text.isEmpty
+    }
+
+    /// Finds blanks around a path, and what a shell, systemd or a template should have replaced.
+    private mutating func checkPath() {
+        if text != text.trimmingBlanks {
+            let hasBreak = text.contains(where: \.isNewline)
+            extras.append(hasBreak ? "a carriage return or line break" : "a blank")
+            text = text.trimmingBlanks
+        }
+        let bytes = Array(text.withoutQuotes.utf8)
+        let hasPlaceholder = zip(bytes, bytes.dropFirst()).contains { first, next in
+            first == UInt8(ascii: "$") || first == UInt8(ascii: "`")
+                || [first, next] == Array("{{".utf8)
+                || first == UInt8(ascii: "%") && "HhiLlmNnpSTt".utf8.contains(next)
+        }
+        guard hasPlaceholder || bytes.first == UInt8(ascii: "~") else { return }
+        extras.append("a variable, a command or a ~ that nothing has expanded")
+        needsValue = true
     }
 
     /// Removes a trailing comment that has become part of the value. A KEY=VALUE file, like

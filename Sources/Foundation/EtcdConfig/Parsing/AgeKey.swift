@@ -24,8 +24,7 @@ package struct AgeKey: Sendable, Hashable {
     /// Parses a file of `age-keygen`: one secret key on each line, and comments. Errors do not
     /// quote the file.
     package static func identities(in file: String) throws(ValueError) -> [AgeKey] {
-        let text = Substring(file.unicodeScalars.trimmingPrefix(["\u{FEFF}"]))
-        let lines = text.split(whereSeparator: \.isNewline).map(\.trimmingBlanks)
+        let lines = file.split(whereSeparator: \.isNewline).map(\.trimmingBlanks)
             .filter { !$0.isEmpty && !$0.hasPrefix("#") }
         let keys = lines.compactMap { AgeKey($0[...], prefix: identityPrefix) }
         if !keys.isEmpty, keys.count == lines.count { return keys }

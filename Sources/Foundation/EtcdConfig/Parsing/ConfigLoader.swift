@@ -24,7 +24,7 @@ package enum ConfigLoader {
     ///
     /// - Parameters:
     ///   - arguments: the flags.
-    ///   - readFile: called at most once, for the file of `--config-file`. Its error is printed and
+    ///   - readFile: returns the content of a configuration file. Its error is printed, and
     ///     should contain the path.
     ///   - advise: returns lines about what the user may have meant by invalid flags.
     package static func load(
@@ -57,8 +57,7 @@ package enum ConfigLoader {
         let config = validation.config
         var problems = validation.problems
         var isGood: Bool { !problems.contains { $0.severity == .error } }
-        if purpose == .check, isGood { problems += host.checkCertificates(config) }
-        if purpose == .check { problems += config.rootPassword.map(host.checkRootPassword) ?? [] }
+        if purpose == .check, isGood { problems += host.tryStart(config) }
         let details =
             ConfigReport.problems(problems, validation.settings)
             + validation.settings.hidingSecrets(in: ConfigReport.warnings(validation.notices))

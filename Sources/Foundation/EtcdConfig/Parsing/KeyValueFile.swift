@@ -2,6 +2,7 @@
 //  brackets are ignored.
 
 import CommandLineParser
+import RuntimeCore
 
 /// The assignments of a KEY=VALUE file.
 struct KeyValueFile {
@@ -13,24 +14,46 @@ struct KeyValueFile {
         let line: Int
         /// Why the value may differ from what its author has meant, which matters for a password.
         var doubt: String?
+
+        /// The variable that the key stands for, such as `ETCD_DATA_DIR` for `data-dir`.
+        var variable: String {
+            "ETCD_" + key.uppercased().replacing("-", with: "_").trimmingPrefix("ETCD_")
+        }
+        var setting: (name: String, setting: Setting)? { Setting.with(variable: variable) }
+        var isConfigFile: Bool { key == "ETCD_CONFIG_FILE" }
+        var isRootPassword: Bool {
+            [RootPasswordSource.variable, RootPasswordSource.fileVariable].contains(variable)
+        }
     }
 
     /// The last assignment of each key.
     private(set) var entries: [Entry] = []
-    private(set) var errors: [(line: Int, reason: String)] = []
+    private(set) var errors: [(line: Int, reason: String, text: String)] = []
+
+    var values: [String: String] { Dictionary(entries.map { ($0.key, $0.value) }) { $1 } }
 
     private var rest: ArraySlice<UInt8>
     private var line = 1
     private var doubt: String?
     private var positions: [String: Int] = [:]
+    /// The release of systemd whose parser to imitate; `Int.max` for none.
+    private let release: Int
 
-    init(_ text: String) {
-        rest = Array(text.utf8)[...]
+    /// - Parameter systemd: a release of systemd, to read the file as that one does. Without it,
+    ///   the rules are those of the latest, but byte order marks and CRLF do not matter.
+    init(_ bytes: [UInt8], systemd: Int? = nil) {
+        release = systemd ?? .max
+        rest =
+            (systemd == nil
+            ? Array(String(file: bytes).utf8).replacing([13, 10], with: [10]) : bytes)[...]
         while let first = next() {
             if KeyValueFile.isBlank(first) { continue }
             let start = line
             if first == UInt8(ascii: "#") || first == UInt8(ascii: ";") {
-                _ = taken { KeyValueFile.isLineEnd($0) }
+                // Before 254, a backslash continues a comment.
+                while let byte = next(), !KeyValueFile.isLineEnd(byte) {
+                    if byte == UInt8(ascii: "\\"), release < 254 { _ = next() }
+                }
                 continue
             }
             let head = taken { $0 == UInt8(ascii: "=") || KeyValueFile.isLineEnd($0) }
@@ -40,7 +63,8 @@ struct KeyValueFile {
                 let tail = taken { KeyValueFile.isLineEnd($0) }
                 let shown = key + String(decoding: tail, as: UTF8.self)
                 if !shown.hasPrefix("[") || !shown.hasSuffix("]") {
-                    errors.append((start, "expected KEY=VALUE, found: \(Self.hidden(line: shown))"))
+                    let reason = "expected KEY=VALUE, found: \(Self.hidden(line: shown))"
+                    errors.append((start, reason, shown))
                 }
                 continue
             }
@@ -48,6 +72,12 @@ struct KeyValueFile {
             let after = (rest, line)
             doubt = nil
             let value = value().map { String(decoding: $0, as: UTF8.self) }
+            // Before 247, systemd drops a value with a control character.
+            if release < 247,
+                value?.utf8.contains(where: { $0 < 9 || (11..<32).contains($0) }) == true
+            {
+                continue
+            }
             if let value, !value.contains("\nETCD_") {
                 let position = positions[key] ?? entries.count
                 positions[key] = position
@@ -60,7 +90,7 @@ struct KeyValueFile {
                 (rest, line) = after
                 let shown = String(decoding: taken { KeyValueFile.isLineEnd($0) }, as: UTF8.self)
                 let value = Self.isSecret(key) ? Secrets.mask : Secrets.hidden(inAddress: shown)
-                errors.append((start, "the quotes of \(key) are not closed: \(value)"))
+                errors.append((start, "the quotes of \(key) are not closed: \(value)", ""))
             }
         }
     }
@@ -123,20 +153,21 @@ struct KeyValueFile {
     }
 
     /// Reads a quoted value; returns `nil` if the quote is not closed. In double quotes, a
-    /// backslash escapes only a line break and the characters in `special`.
+    /// backslash escapes only a line break and the characters in `special`. Before 241, it escapes
+    /// any character in both kinds of quotes.
     private mutating func quoted(by quote: UInt8) -> [UInt8]? {
         _ = next()
         var text: [UInt8] = []
         while let byte = next() {
             if byte == quote { return text }
-            guard byte == UInt8(ascii: "\\"), quote == UInt8(ascii: "\"") else {
+            guard byte == UInt8(ascii: "\\"), quote == UInt8(ascii: "\"") || release < 241 else {
                 text.append(byte)
                 continue
             }
             guard let escaped = next() else { break }
-            if KeyValueFile.special.contains(escaped) {
+            if release < 241 ? !Self.isLineEnd(escaped) : Self.special.contains(escaped) {
                 text.append(escaped)
-            } else if escaped != UInt8(ascii: "\n") {
+            } else if escaped != UInt8(ascii: "\n"), release >= 241 {
                 text += [byte, escaped]
             }
         }
@@ -165,26 +196,25 @@ struct KeyValueFile {
         byte == UInt8(ascii: " ") || byte == UInt8(ascii: "\t") || isLineEnd(byte)
     }
 
-    /// Returns the value in quotes, so that it parses to the same value.
+    /// Returns the value in quotes, so that it parses to the same value with every systemd.
     static func quoted(_ value: String) -> String {
         let isPlain = !value.utf8.contains { special.contains($0) }
         if isPlain { return "\"\(value)\"" }
-        if !value.contains("'") { return "'\(value)'" }
+        if !value.utf8.contains(where: "'\\".utf8.contains) { return "'\(value)'" }
         let escaped = value.utf8.flatMap { special.contains($0) ? [UInt8(ascii: "\\"), $0] : [$0] }
         return "\"\(String(decoding: escaped, as: UTF8.self))\""
-    }
-
-    private static func isComment(_ line: String) -> Bool {
-        line.hasPrefix("#") || line.hasPrefix(";")
     }
 
     /// Returns true for a KEY=VALUE file, and false for YAML. The first line that is not a comment
     /// decides: in a KEY=VALUE file, that line is a heading or has `=` before any `:`. Returns
     /// `nil` if there is no such line.
     static func recognizes(_ text: String) -> Bool? {
-        for line in text.split(whereSeparator: \.isNewline) {
-            let trimmed = line.trimmingBlanks
-            if trimmed.isEmpty || isComment(trimmed) || trimmed == "---" { continue }
+        for line in text.utf8.split(whereSeparator: isLineEnd) {
+            guard let first = line.first(where: { !isBlank($0) }), !"#;".utf8.contains(first) else {
+                continue
+            }
+            let trimmed = Substring(line).trimmingBlanks
+            if trimmed.isEmpty || trimmed == "---" { continue }
             if trimmed.hasPrefix("["), trimmed.hasSuffix("]"), !trimmed.contains(",") {
                 return true
             }

@@ -16,7 +16,9 @@ package struct MemberArguments {
     var ignored: [String] = []
     package var wantsHelp = false
     var wantsVersion = false
-    var configFile: String?
+    package var configFile: String?
+    /// The value of `--config`, an ignored flag that is easily taken for `--config-file`.
+    var oldConfigFile: String?
 
     package init(_ words: [String]) {
         let help = ToolFlag.boolean("help", "", shorthand: "h")
@@ -27,6 +29,10 @@ package struct MemberArguments {
             case .argument(let word): stray = word
             case .separator: stray = parser.rest.first
             case .invalid(.unknownFlag(let name), let word, let message):
+                guard !name.contains(where: " \t\n".contains) else {
+                    errors.append(Self.advice(forSeveralWords: word))
+                    continue
+                }
                 errors.append(message + Self.suggestion(for: name))
                 // The next argument is most likely its value. Treating it as a separate argument
                 // would hide later errors.
@@ -36,6 +42,12 @@ package struct MemberArguments {
             case .invalid(_, _, let message): errors.append(message)
             }
         }
+    }
+
+    /// The settings as arguments; `nil` if the command line has an error, or asks for a text.
+    package var withoutConfigFile: [String]? {
+        guard errors.isEmpty, stray == nil, !wantsHelp, !wantsVersion else { return nil }
+        return flags.map { "--\($0.flag.name)=\($0.value ?? "true")" }
     }
 
     /// The correction for `--pre-vote false`; `nil` unless `stray` is such a value.
@@ -58,9 +70,22 @@ package struct MemberArguments {
             } catch {
                 errors.append(error.description)
             }
-        case let name where Setting.ignoredFlags.contains(name): ignored.append(name)
+        case let name where Setting.ignoredFlags.contains(name):
+            ignored.append(name)
+            if name == "config" { oldConfigFile = value }
         default: flags.append((flag, value))
         }
+    }
+
+    /// Returns the error for an argument such as `"--name infra0"`.
+    private static func advice(forSeveralWords argument: String) -> String {
+        let words = argument.split(whereSeparator: \.isWhitespace).map(String.init)
+        let flags = Setting.mentioned(in: argument).map {
+            "\n   correct: --\($0.setting.name)=\($0.setting.shown($0.text))"
+        }
+        return "flag provided but not defined: -\(words[0].drop { $0 == "-" })"
+            + "\n   the argument contains a blank; in a list, as in a compose file, write each "
+            + "flag as one item --NAME=VALUE" + flags.joined()
     }
 
     private static func suggestion(for unknown: String) -> String {

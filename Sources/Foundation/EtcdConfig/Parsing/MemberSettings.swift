@@ -29,17 +29,11 @@ package struct MemberSettings: Sendable {
     ) throws {
         var variables = environment.filter { !$0.value.isEmpty && $0.key != "ETCD_CONFIG_FILE" }
         let content = try file.map(readFile) ?? []
-        let text = String(decoding: content, as: UTF8.self)
-        let contents = try service?.files.compactMap { path -> String? in
-            do {
-                return String(decoding: try readFile(path), as: UTF8.self)
-            } catch let error as FileError where error.kind == .notFound {
-                return nil
-            }
-        }
-        var own = try service?.variables(contents: contents ?? []) ?? [:]
-        if KeyValueFile.recognizes(text) == true {
-            for entry in KeyValueFile(text).entries { own[entry.key] = entry.value }
+        var own = try service?.variables(readFile: readFile) ?? [:]
+        // Errors in that file do not matter here.
+        own[Setting.serviceFileVariable] = nil
+        if KeyValueFile.recognizes(String(file: content)) == true {
+            own.merge(KeyValueFile(content).values) { $1 }
         }
         own = own.filter { !$0.value.isEmpty }
         // The shell's AWS variables may be for another account. A setting in the environment

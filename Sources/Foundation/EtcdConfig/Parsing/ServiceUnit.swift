@@ -1,8 +1,10 @@
 //  Reads the settings that a systemd service gives to its member.
 
 import CommandLineParser
+import RuntimeCore
 
-/// A service of systemd, as `systemctl show` describes it.
+/// A service of systemd, as `systemctl show` describes it. The output may also have systemd's own
+/// `Version`.
 package struct ServiceUnit: Sendable {
     /// The lines of that output, such as `User=etcd`.
     private let properties: [Substring]
@@ -17,7 +19,48 @@ package struct ServiceUnit: Sendable {
         properties.filter { $0.hasPrefix("\(name)=") }.map { String($0.dropFirst(name.count + 1)) }
     }
 
+    private func words(_ names: String...) -> [String] {
+        names.flatMap(values).flatMap { $0.split(separator: " ") }.map(\.withoutQuotes)
+    }
+
     package var user: String? { values("User").first }
+
+    /// The groups that the service has besides those of its user.
+    package var groups: [String] { words("Group", "SupplementaryGroups") }
+
+    /// Whether the service may have rights that its user lacks.
+    package var hasCapabilities: Bool { words("AmbientCapabilities").contains { $0 != "0" } }
+
+    /// The directories that systemd creates for the service, and gives to its user.
+    package var ownDirectories: [String] {
+        words("StateDirectory").map { "/var/lib/\($0)" }
+            + words("LogsDirectory").map { "/var/log/\($0)" }
+            + words("RuntimeDirectory").map { "/run/\($0)" }
+    }
+
+    /// Returns why the sandbox of the service keeps it from using a path; `nil` if it does not.
+    ///
+    /// - Parameter forms: the absolute path as it is written, and without symbolic links.
+    package func obstacle(to forms: [String], writes: Bool) -> String? {
+        func isBelow(_ directories: [String]) -> Bool {
+            forms.contains { path in directories.contains { (path + "/").hasPrefix($0 + "/") } }
+        }
+        guard words("BindPaths", "BindReadOnlyPaths", "RootDirectory").isEmpty else { return nil }
+        if words("ProtectHome") == ["yes"], isBelow(["/home", "/root", "/run/user"]) {
+            return "the service has ProtectHome=, and cannot see it"
+        }
+        if isBelow(["/tmp", "/var/tmp"]), words("PrivateTmp") == ["yes"] {
+            return writes ? nil : "the service has PrivateTmp=, and cannot see it"
+        }
+        let writable = words("ReadWritePaths").map { path in
+            path.split(separator: "/").drop { $0.allSatisfy("-+".contains) }.map { "/\($0)" }
+                .joined()
+        }
+        guard writes, words("ProtectSystem") == ["strict"],
+            !isBelow(writable + ownDirectories + ["/dev", "/proc"])
+        else { return nil }
+        return "the service may not write there; add the directory to ReadWritePaths= of the unit"
+    }
 
     /// The environment files in their order. systemd 219 has the singular name.
     package var files: [String] {
@@ -33,7 +76,7 @@ package struct ServiceUnit: Sendable {
     }
 
     /// Returns the absolute path that the service means by `path`.
-    func resolve(_ path: String) -> String {
+    package func resolve(_ path: String) -> String {
         if path.isEmpty || path.hasPrefix("/") { return path }
         let base = values("WorkingDirectory").first?.drop { $0 != "/" } ?? ""
         return base + (base.hasSuffix("/") ? "" : "/") + path
@@ -41,17 +84,24 @@ package struct ServiceUnit: Sendable {
 
     /// Returns the environment of the service, with its flags as `ETCD_*` variables.
     ///
-    /// - Parameter contents: the texts of those `files` that exist.
-    /// - Throws: if only a shell could tell the value of a flag that the tools need.
-    func variables(contents: [String]) throws(ValueError) -> [String: String] {
+    /// - Throws: if one of the `files` exists but is unreadable, or if only a shell could tell the
+    ///   value of a flag that the tools need.
+    package func variables(readFile: (String) throws -> [UInt8]) throws -> [String: String] {
         var variables: [String: String] = [:]
         // The output does not reliably quote blanks, so a value ends where the next name begins.
         let assignment = #/"?(\w+)=(.*?)"?(?= "?\w+=|$)/#
         for match in values("Environment").joined().matches(of: assignment) {
             variables[String(match.1)] = String(match.2)
         }
-        for entry in contents.flatMap({ KeyValueFile($0).entries }) {
-            variables[entry.key] = entry.value
+        let release = values("Version").first.flatMap { text in
+            Int(text.drop { !$0.isNumber }.prefix(while: \.isNumber))
+        }
+        for path in files {
+            do {
+                variables.merge(KeyValueFile(try readFile(path), systemd: release).values) { $1 }
+            } catch let error as FileError where error.kind == .notFound {
+                continue
+            }
         }
         // For systemd, an unknown variable is empty. A shell may know it, as it knows HOSTNAME.
         let hasShell = values("ExecStart")[0].contains("sh -c ")

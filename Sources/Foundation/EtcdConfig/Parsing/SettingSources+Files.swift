@@ -1,20 +1,117 @@
-//  Reads the file of --config-file in either format.
+//  Reads the file of --config-file in either format, and the environment file of the service.
 
 import CommandLineParser
+import RuntimeCore
 
 extension SettingSources {
-    /// Reads the settings from the text of a configuration file.
+    /// Reads the settings of a configuration file.
     ///
     /// - Returns: true for a YAML file, which replaces all flags and variables.
-    mutating func readFile(_ path: String, _ text: String) -> Bool {
-        let looksLikeYAML = [".yml", ".yaml", ".json"].contains { path.hasSuffix($0) }
+    mutating func readFile(_ path: String, contents: (String) throws -> [UInt8]) throws -> Bool {
+        let bytes = try contents(path)
+        let text = String(file: bytes)
         defer { checkKeys(path, text) }
-        if KeyValueFile.recognizes(text) ?? !looksLikeYAML {
-            readKeyValues(path, KeyValueFile(text))
+        let looksLikeYAML = [".yml", ".yaml", ".json"].contains { path.hasSuffix($0) }
+        guard !bytes.contains(0), KeyValueFile.recognizes(text) ?? !looksLikeYAML else {
+            readYAML(path, bytes)
+            return true
+        }
+        let file = KeyValueFile(bytes)
+        checkSyntax(of: file, path, bytes, isOfService: path == MemberSettings.packagedFile)
+        // As under systemd, the variables of this file may name another file.
+        let next = file.entries.first { $0.key == "ETCD_CONFIG_FILE" }?.value ?? ""
+        guard !next.isEmpty, next != path, passed.isEmpty else {
+            readKeyValues(path, file)
             return false
         }
-        readYAML(path, text)
-        return true
+        for entry in file.entries where environment[entry.key, default: ""].isEmpty {
+            environment[entry.key] = entry.value
+        }
+        notePassed(file, path)
+        return try readFile(next, contents: contents)
+    }
+
+    /// Checks the file whose variables systemd has passed to this process.
+    mutating func checkServiceFile(_ path: String, contents: (String) throws -> [UInt8]) {
+        do {
+            let bytes = try contents(path)
+            if bytes.contains(0) { return problem("config-file", "\(path): \(Self.notUTF8)") }
+            let file = KeyValueFile(bytes)
+            checkSyntax(of: file, path, bytes, isOfService: true)
+            checkKeys(path, String(file: bytes))
+            notePassed(file, path)
+            // Variables with the prefix are checked with the rest of the environment.
+            for entry in file.entries where entry.setting == nil {
+                if entry.key.uppercased().hasPrefix("ETCD_"), environment[entry.key] != nil {
+                    continue
+                }
+                let cause = "\(path):\(entry.line): \(entry.key) is unknown"
+                unread += [UnreadSetting(key: entry.key, text: entry.value, cause: cause)]
+                    .compactMap(\.self)
+            }
+        } catch let error as FileError where error.kind == .notFound {
+            return
+        } catch {
+            warn("config-file", "cannot check the file of the service", ["error": "\(error)"])
+        }
+    }
+
+    private static let notUTF8: String = "the file is not UTF-8 text; save it as UTF-8"
+
+    /// Lets messages name the lines from which variables come.
+    private mutating func notePassed(_ file: KeyValueFile, _ path: String) {
+        settings.preferredForm = .keyValueFile(path: path, line: 0)
+        for entry in file.entries where environment[entry.key] == entry.value {
+            passed[entry.key] = .keyValueFile(path: path, line: entry.line)
+        }
+    }
+
+    /// Reports invalid lines, and the settings that systemd would not pass on as they are meant.
+    private mutating func checkSyntax(
+        of file: KeyValueFile, _ path: String, _ bytes: [UInt8], isOfService: Bool
+    ) {
+        for (line, reason, text) in file.errors {
+            problem("config-file", "\(path):\(line): \(reason)", corrections: lines(in: text))
+        }
+        let hasVariables = isOfService || file.entries.contains { $0.key.hasPrefix("ETCD_") }
+        let oldest = isOfService ? KeyValueFile(bytes, systemd: 219).values : file.values
+        for entry in file.entries {
+            let place = "\(path):\(entry.line): \(entry.key)"
+            let isSecret = entry.setting?.setting.hasPassword ?? entry.isRootPassword
+            if entry.value.unicodeScalars.contains("\u{FFFD}") || entry.key.contains("\u{FFFD}") {
+                problem("config-file", "\(place): \(Self.notUTF8)")
+            } else if let doubt = entry.doubt, isSecret {
+                problem(entry.variable, "\(place) \(doubt)")
+            } else if ["Environment", "EnvironmentFile", "ExecStart"].contains(entry.key) {
+                problem(
+                    "config-file",
+                    "\(place) belongs into a unit or a drop-in of systemd; a configuration file "
+                        + "has only lines such as ETCD_NAME=infra0",
+                    corrections: lines(in: entry.value))
+            } else if entry.setting != nil || entry.isRootPassword || entry.isConfigFile {
+                let shown = isSecret ? Secrets.mask : entry.setting?.setting.shown(entry.value)
+                let line = "\(entry.variable)=\(KeyValueFile.quoted(shown ?? entry.value))"
+                if hasVariables, entry.key != entry.variable, !entry.value.isEmpty {
+                    problem(
+                        "config-file",
+                        "\(place) is not the name of a variable, so a service would ignore it",
+                        corrections: [line])
+                } else if ![oldest[entry.key], environment[entry.key]].contains(entry.value) {
+                    problem(
+                        "config-file",
+                        "\(place) is lost or changed when systemd reads it, because of a byte "
+                            + "order mark before it, a control character, or a backslash in it or "
+                            + "at the end of the comment above", corrections: [line])
+                }
+            }
+        }
+    }
+
+    /// Returns the lines of a KEY=VALUE file for the flags and variables within a text.
+    private func lines(in text: String) -> [String] {
+        Setting.mentioned(in: text).map {
+            "\($0.setting.variable)=\(KeyValueFile.quoted($0.setting.shown($0.text)))"
+        }
     }
 
     /// Warns about typographic characters in the indentation, the key or the separator of a line,
@@ -48,42 +145,25 @@ extension SettingSources {
 
     private mutating func readKeyValues(_ path: String, _ file: KeyValueFile) {
         settings.preferredForm = .keyValueFile(path: path, line: 0)
-        for (line, reason) in file.errors { problem("config-file", "\(path):\(line): \(reason)") }
         for entry in file.entries {
-            let place = "\(path):\(entry.line)"
-            let upper = entry.key.uppercased().replacing("-", with: "_")
-            let variable = upper.hasPrefix("ETCD_") ? upper : "ETCD_" + upper
-            if [RootPasswordSource.variable, RootPasswordSource.fileVariable].contains(variable) {
-                rootPasswordEntries[variable] = entry.value
-                if let doubt = entry.doubt { problem(variable, "\(place): \(entry.key) \(doubt)") }
+            guard let (name, setting) = entry.setting else {
+                otherEntries[entry.variable] = entry.value
+                if !entry.isRootPassword, !entry.isConfigFile { reportUnknown(entry, path) }
                 continue
             }
-            guard let (name, setting) = Setting.with(variable: variable) else {
-                warn(
-                    entry.key, "unrecognized key in the configuration file",
-                    ["key": entry.key, "place": place, "hint": hint(for: variable)])
-                continue
-            }
-            if entry.value.isEmpty { continue }
-            if let doubt = entry.doubt, setting.hasPassword {
-                problem(setting.name, "\(place): \(entry.key) \(doubt)")
-                continue
-            }
-            do {
-                let value = try setting.read(entry.value)
-                assign(
-                    value, to: setting, origin: .keyValueFile(path: path, line: entry.line),
-                    spelling: name)
-            } catch {
-                let shown = setting.shown(entry.value)
-                reject(
-                    entry.value, of: setting, .keyValueFile(path: path, line: entry.line),
-                    "invalid value \"\(shown)\" for \(entry.key): \(error) (\(place))")
+            if entry.value.isEmpty || entry.doubt != nil && setting.hasPassword { continue }
+            let origin = SettingOrigin.keyValueFile(path: path, line: entry.line)
+            take(entry.value, for: setting, key: entry.key, spelling: name, origin) {
+                () throws(ValueError) in try setting.read(entry.value)
             }
         }
     }
 
-    private mutating func readYAML(_ path: String, _ text: String) {
+    private mutating func reportUnknown(_ entry: KeyValueFile.Entry, _ path: String) {
+        reportUnknown(entry.key, entry.value, at: .keyValueFile(path: path, line: entry.line))
+    }
+
+    private mutating func readYAML(_ path: String, _ bytes: [UInt8]) {
         settings.preferredForm = .yamlFile(path: path, line: 0)
         notices.append(
             ConfigNotice(
@@ -92,49 +172,41 @@ extension SettingSources {
                     + "environment variables will be ignored if provided", ["path": path]))
         let file: YAMLFile
         do {
-            file = try YAMLFile(text)
+            file = try YAMLFile(bytes)
         } catch {
-            problem("config-file", "\(path): \(error)")
-            return
+            let cause = bytes.contains(0) ? "\n   unless it is YAML in UTF-16, \(Self.notUTF8)" : ""
+            return problem("config-file", "\(path): \(error)\(cause)")
         }
         for warning in file.warnings { warn("config-file", "\(path): \(warning)", [:]) }
         for entry in file.entries { take(entry, path) }
+        for entry in file.ignoredEntries where !entry.isNull {
+            guard let (_, setting) = Setting.with(yamlKey: entry.key) else { continue }
+            noteIgnored(
+                setting, entry.text,
+                "\(path):\(entry.line): \(entry.key) is in a map that is repeated later, or in a "
+                    + "second YAML document")
+        }
     }
 
     private mutating func take(_ entry: YAMLFile.Entry, _ path: String) {
-        let place = "\(path):\(entry.line)"
+        let origin = SettingOrigin.yamlFile(path: path, line: entry.line)
+        let known = Setting.with(yamlKey: entry.key)
         if let defect = entry.defect, Setting.isKnown(yamlKey: entry.key) {
-            problem("config-file", "\(path): line \(entry.line): \(entry.key) \(defect)")
-            return
+            let line = known.flatMap { name, setting in
+                entry.meant.map { settings.line(setting.name, setting.shown($0), as: origin) }
+            }
+            return problem(
+                "config-file", "\(path): line \(entry.line): \(entry.key) \(defect)",
+                corrections: line.map { [$0] } ?? [])
         }
-        guard let (name, setting) = Setting.with(yamlKey: entry.key) else {
-            takeUnknown(entry, place)
-            return
+        // A key without a value sets nothing, and neither does a map whose keys are comments.
+        if entry.isNull, Setting.isKnown(yamlKey: entry.key) { return }
+        guard let (name, setting) = known else {
+            return reportUnknown(entry.key, entry.isUnset ? "" : entry.text, at: origin)
         }
-        if entry.isNull { return }
-        do {
-            let value = try setting.readYAML(entry)
-            assign(
-                value, to: setting, origin: .yamlFile(path: path, line: entry.line),
-                spelling: name)
-        } catch {
-            let shown = setting.shown(entry.text)
-            reject(
-                entry.text, of: setting, .yamlFile(path: path, line: entry.line),
-                "invalid value \"\(shown)\" for \(entry.key): \(error) (\(place))")
+        take(entry.text, for: setting, key: entry.key, spelling: name, origin) {
+            () throws(ValueError) in try setting.readYAML(entry)
         }
-    }
-
-    private mutating func takeUnknown(_ entry: YAMLFile.Entry, _ place: String) {
-        var hint = ""
-        if let setting = Setting.named(entry.key.lowercased()) {
-            hint = setting.yamlKey.map { "in a file it belongs to \($0)" } ?? "only a flag sets it"
-        } else if let similar = Setting.similar(to: entry.key.lowercased()) {
-            hint = "did you mean \(similar)?"
-        }
-        warn(
-            entry.key, "unrecognized key in the configuration file",
-            ["key": entry.key, "place": place, "hint": hint])
     }
 }
 

@@ -11,10 +11,13 @@ struct SettingSources {
     /// The errors in the syntax of the command line. The program exits with code 2 for these
     /// errors, and with code 1 for the errors in `problems`.
     var flagErrors: [String] = []
-    /// The variables for the password of root in a KEY=VALUE file.
-    var rootPasswordEntries: [String: String] = [:]
+    /// The variables of a KEY=VALUE file that are no settings, such as the password of root.
+    var otherEntries: [String: String] = [:]
+    var unread: [UnreadSetting] = []
+    /// The lines of the variables that come from an environment file.
+    var passed: [String: SettingOrigin] = [:]
+    var environment: [String: String]
     private let arguments: MemberArguments
-    private let environment: [String: String]
 
     init(arguments: MemberArguments, environment: [String: String]) {
         self.arguments = arguments
@@ -29,7 +32,7 @@ struct SettingSources {
     }
 
     var rootPassword: RootPasswordSource? {
-        RootPasswordSource(environment) ?? RootPasswordSource(rootPasswordEntries)
+        RootPasswordSource(environment) ?? RootPasswordSource(otherEntries)
     }
 
     /// Reads all settings from the file, the variables and the flags.
@@ -39,6 +42,10 @@ struct SettingSources {
         for name in arguments.ignored {
             warn(name, "flag is no longer supported - ignoring", ["flag-name": name])
         }
+        if let path = arguments.oldConfigFile {
+            unread.append(
+                UnreadSetting(name: "config-file", text: path, cause: "--config is ignored"))
+        }
         if arguments.flags.isEmpty,
             environment.contains(where: {
                 !$0.value.isEmpty && Setting.with(variable: $0.key) != nil
@@ -46,19 +53,22 @@ struct SettingSources {
         {
             settings.preferredForm = .variable
         }
+        if let path = environment[Setting.serviceFileVariable] {
+            checkServiceFile(path, contents: contents)
+        }
         var isComplete = false
-        if let path = configFile {
-            do {
-                let bytes = try contents(path)
-                if let text = SettingSources.text(of: bytes) {
-                    isComplete = readFile(path, text)
-                } else {
-                    problem("config-file", "\(path): the file is not UTF-8 text")
-                }
-            } catch {
-                // The error contains the path, as in `open /x: no such file or directory`.
-                problem("config-file", "\(error)")
-            }
+        do {
+            if let path = configFile { isComplete = try readFile(path, contents: contents) }
+        } catch {
+            // The error contains the path, as in `open /x: no such file or directory`.
+            problem("config-file", "\(error)")
+        }
+        for (variable, text) in environment.sorted(by: { $0.key < $1.key })
+        where Setting.with(variable: variable) == nil {
+            // A prefix with swapped letters counts, too.
+            let prefix = variable.uppercased().prefix(5)
+            guard prefix.last == "_", prefix.sorted() == "ETCD_".sorted() else { continue }
+            if !text.isEmpty { reportUnknownVariable(variable, text) }
         }
         if isComplete {
             reportIneffective()
@@ -97,11 +107,8 @@ struct SettingSources {
     private mutating func readVariables() {
         let flagged = Set(arguments.flags.compactMap { Setting.named($0.flag.name)?.name })
         for (variable, text) in environment.sorted(by: { $0.key < $1.key })
-        where variable.hasPrefix("ETCD_") && !text.isEmpty {
-            guard let (name, setting) = Setting.with(variable: variable) else {
-                reportUnknownVariable(variable)
-                continue
-            }
+        where !text.isEmpty {
+            guard let (name, setting) = Setting.with(variable: variable) else { continue }
             if flagged.contains(setting.name) {
                 warn(
                     setting.name,
@@ -110,50 +117,91 @@ struct SettingSources {
                         + "disable flag)", [:])
                 continue
             }
-            do {
-                let value = try setting.read(text)
-                override(setting, by: variable, value)
-                assign(value, to: setting, origin: .variable, spelling: name)
-                notices.append(
-                    ConfigNotice(
-                        .info, setting: setting.name, "recognized and used environment variable",
-                        ["variable-name": variable, "variable-value": setting.shown(text)]))
-            } catch {
-                reject(
-                    text, of: setting, .variable,
-                    "invalid value \"\(setting.shown(text))\" for \(variable): \(error)")
-            }
+            let isValid = take(
+                text, for: setting, key: variable, spelling: name, passed[variable] ?? .variable
+            ) { () throws(ValueError) in try setting.read(text) }
+            guard isValid else { continue }
+            notices.append(
+                ConfigNotice(
+                    .info, setting: setting.name, "recognized and used environment variable",
+                    ["variable-name": variable, "variable-value": setting.shown(text)]))
         }
     }
 
-    /// Warns about an unknown `ETCD_*` variable. The value is not logged, because it may be a
-    /// password.
-    private mutating func reportUnknownVariable(_ variable: String) {
-        if Setting.otherVariables.contains(variable) {
-            if variable == "ETCD_VERSION" {
-                warn(variable, "cannot set the version by a variable; ignored", [:])
-            } else if variable == "ETCD_VERIFY" {
-                warn(variable, "ETCD_VERIFY is a test switch of etcd without effect here", [:])
-            }
-            return
+    private mutating func reportUnknownVariable(_ variable: String, _ text: String) {
+        if variable == "ETCD_VERSION" {
+            warn(variable, "cannot set the version by a variable; ignored", [:])
+        } else if variable == "ETCD_VERIFY" {
+            warn(variable, "ETCD_VERIFY is a test switch of etcd without effect here", [:])
+        } else if !Setting.otherVariables.contains(variable) {
+            reportUnknown(variable, text, at: passed[variable] ?? .variable)
         }
-        warn(
-            variable, "unrecognized environment variable",
-            ["environment-variable": variable, "hint": hint(for: variable)])
-    }
-
-    /// Suggests the setting that an unknown `ETCD_*` name may mean; empty if none is similar.
-    func hint(for variable: String) -> String {
-        let name = variable.dropFirst(5).lowercased().replacing("_", with: "-")
-        if let successor = Setting.removedFlags[name] {
-            return "removed in etcd 3; use \(Setting.variable(for: successor))"
-        }
-        return Setting.similar(to: name).map { "did you mean \(Setting.variable(for: $0))?" } ?? ""
     }
 
     // MARK: Shared steps
 
-    mutating func assign(
+    /// Warns about an unknown variable or key, and notes the settings that it probably means. The
+    /// warning lacks the value, which may be a password.
+    mutating func reportUnknown(_ key: String, _ text: String, at origin: SettingOrigin) {
+        let cause = origin == .variable ? "\(key) is unknown" : "\(origin.text): \(key) is unknown"
+        let meant = UnreadSetting(key: key, text: text, cause: cause)
+        if let meant {
+            unread.append(meant)
+        } else if key.lowercased().contains("transport-security"), !text.isEmpty {
+            problem("config-file", "\(cause), or has the wrong form; correct or delete it")
+        }
+        // The units of other packages put such a variable on the command line.
+        for (setting, text) in Setting.mentioned(in: text) where !key.hasSuffix("_AUTH_FLAGS") {
+            noteIgnored(setting, text, "\(cause), and has --\(setting.name) in its value")
+        }
+        var hint = ""
+        let old = key.dropFirst("ETCD_".count).lowercased().replacing("_", with: "-")
+        if let successor = Setting.removedFlags[old], key.hasPrefix("ETCD_") {
+            hint = "removed in etcd 3; use \(Setting.variable(for: successor))"
+        } else if let meant, origin.isYAML, !meant.isGuessed {
+            let place = Setting.named(meant.name)?.yamlKey
+            hint = place.map { "in a file it belongs to \($0)" } ?? "only a flag sets it"
+        } else if let name = meant?.name {
+            hint = "did you mean \(origin.isYAML ? name : Setting.variable(for: name))?"
+        }
+        if origin == .variable {
+            let fields: KeyValuePairs = ["environment-variable": key, "hint": hint]
+            return warn(key, "unrecognized environment variable", fields)
+        }
+        warn(
+            key, "unrecognized key in the configuration file",
+            ["key": key, "place": origin.text, "hint": hint])
+    }
+
+    /// Notes a setting that is ignored, unless another source sets it in its place.
+    mutating func noteIgnored(_ setting: Setting, _ text: String, _ cause: String) {
+        unread.append(
+            UnreadSetting(name: setting.name, text: text, cause: cause, yieldsToOthers: true))
+    }
+
+    /// Assigns the value of a variable or of a line. Returns false after reporting an invalid one.
+    @discardableResult
+    mutating func take(
+        _ text: String, for setting: Setting, key: String, spelling: String,
+        _ origin: SettingOrigin, parse: () throws(ValueError) -> SettingValue
+    ) -> Bool {
+        do {
+            let value = try parse()
+            if origin == .variable { override(setting, by: key, value) }
+            assign(value, to: setting, origin: origin, spelling: spelling)
+            return true
+        } catch {
+            let advice = advice(text, setting, origin)
+            problem(
+                setting.name,
+                "invalid value \"\(setting.shown(text))\" for \(key): \(error)"
+                    + (origin == .variable ? "" : " (\(origin.text))") + advice.text,
+                corrections: advice.lines)
+            return false
+        }
+    }
+
+    private mutating func assign(
         _ value: SettingValue, to setting: Setting, origin: SettingOrigin, spelling: String
     ) {
         if spelling != setting.name {
@@ -205,14 +253,6 @@ struct SettingSources {
             ConfigProblem(.error, setting: setting, message, corrections: corrections))
     }
 
-    /// Reports an invalid value of a variable or a file, with advice.
-    mutating func reject(
-        _ value: String, of setting: Setting, _ origin: SettingOrigin, _ message: String
-    ) {
-        let advice = advice(value, setting, origin)
-        problem(setting.name, message + advice.text, corrections: advice.lines)
-    }
-
     /// Returns advice about an invalid value: lines to append to its error, and the corrected
     /// setting if there is one. For example, the value may contain quotes by mistake, because
     /// Docker Compose does not remove them in a list of variables.
@@ -228,32 +268,21 @@ struct SettingSources {
         )
     }
 
-    /// Decodes UTF-8, or UTF-16 with a byte order mark, which etcd accepts for YAML. Returns `nil`
-    /// for other bytes.
-    private static func text(of bytes: [UInt8]) -> String? {
-        switch bytes.prefix(2) {
-        case [0xFF, 0xFE], [0xFE, 0xFF]:
-            let (low, high) = bytes[0] == 0xFF ? (0, 1) : (1, 0)
-            let units = stride(from: 2, to: bytes.count - 1, by: 2).map {
-                UInt16(bytes[$0 + high]) << 8 | UInt16(bytes[$0 + low])
-            }
-            return String(validating: units, as: UTF16.self)
-        default:
-            let hasMark = bytes.starts(with: [0xEF, 0xBB, 0xBF])
-            return String(validating: bytes.dropFirst(hasMark ? 3 : 0), as: UTF8.self)
-        }
-    }
-
     /// Reports flags and variables without effect, because a YAML file replaces them.
     private mutating func reportIneffective() {
-        let path = configFile ?? ""
-        for (flag, _) in arguments.flags {
-            warn(flag.name, "--\(flag.name) has no effect: \(path) replaces all flags", [:])
+        guard case .yamlFile(let path, _) = settings.preferredForm else { return }
+        for (flag, text) in arguments.flags {
+            let cause = "--\(flag.name) has no effect: \(path) replaces all flags"
+            warn(flag.name, cause, [:])
+            if let setting = Setting.named(flag.name) {
+                noteIgnored(setting, text ?? "true", cause)
+            }
         }
-        for variable in environment.keys.sorted()
-        where variable.hasPrefix("ETCD_") && variable != "ETCD_CONFIG_FILE" {
-            guard let (name, _) = Setting.with(variable: variable) else { continue }
-            warn(name, "\(variable) has no effect: \(path) replaces all variables", [:])
+        for (variable, text) in environment.sorted(by: { $0.key < $1.key }) {
+            guard let (name, setting) = Setting.with(variable: variable) else { continue }
+            let cause = "\(variable) has no effect: \(path) replaces all variables"
+            warn(name, cause, [:])
+            noteIgnored(setting, text, cause)
         }
         // As in etcd, their syntax is checked anyway.
         for (flag, text) in arguments.flags {

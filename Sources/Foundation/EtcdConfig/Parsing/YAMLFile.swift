@@ -18,9 +18,16 @@ struct YAMLFile {
         /// The reason why no setting can have this value. If there is one, `text` is only a
         /// placeholder.
         var defect: String?
+        /// The text that was probably meant in place of a map.
+        var meant: String?
+        /// Whether this sets nothing, even if its key is a misspelt setting: it is null, or it
+        /// belongs to a node that only exists for aliases.
+        var isUnset: Bool = false
     }
 
     private(set) var entries: [Entry] = []
+    /// The entries of replaced maps, and of the documents after the first.
+    private(set) var ignoredEntries: [Entry] = []
     /// Warnings about valid YAML that is probably a mistake, such as a duplicate key.
     let warnings: [String]
     /// The total length of keys and texts so far. Aliases can make it many times the file size.
@@ -29,8 +36,8 @@ struct YAMLFile {
     /// Parses a file.
     ///
     /// - Throws: the parser's error, or an error if the file is not a map.
-    init(_ text: String) throws(ValueError) {
-        let parser = YAMLParser(text)
+    init(_ bytes: [UInt8]) throws(ValueError) {
+        let parser = YAMLParser(bytes)
         let root: YAMLNode?
         do {
             root = try parser.document()
@@ -38,19 +45,21 @@ struct YAMLFile {
             throw ValueError("error converting YAML to JSON: yaml: \(error)")
         }
         warnings = parser.warnings
+        try flatten(parser.ignored, below: "")
+        ignoredEntries = exchange(&entries, with: [])
         switch root?.content {
         case nil: break
-        case .mapping(let mapping): try flatten(mapping, below: "")
+        case .mapping(let mapping): try flatten(mapping.pairs, below: "")
         case .scalar(let text, isPlain: true) where YAMLFile.isNull(text): break
         default:
             throw ValueError("the file is neither KEY=VALUE lines nor a YAML map of settings")
         }
     }
 
-    private mutating func flatten(_ mapping: YAMLMapping, below prefix: String)
-        throws(ValueError)
-    {
-        for (name, value, line) in mapping.pairs {
+    private mutating func flatten(
+        _ pairs: [YAMLMapping.Pair], below prefix: String, isTemplate: Bool = false
+    ) throws(ValueError) {
+        for (name, value, line) in pairs {
             let key = prefix + name
             try count(key, line)
             // Such a value would lose its brackets, or become a key.
@@ -59,8 +68,16 @@ struct YAMLFile {
                 entries.append(Entry(key: key, text: Secrets.mask, line: line, defect: defect))
                 continue
             }
+            let isTemplate = isTemplate || value.isAnchored && !Setting.isKnown(yamlKey: key)
             switch value.content {
-            case .mapping(let inner): try flatten(inner, below: key + ".")
+            case .mapping(let inner)
+            where !inner.pairs.isEmpty && Setting.with(yamlKey: key) != nil:
+                entries.append(
+                    Entry(
+                        key: key, text: "{...}", line: line, defect: "cannot be a map",
+                        meant: key.lowercased() == "initial-cluster" ? value.members : nil))
+            case .mapping(let inner):
+                try flatten(inner.pairs, below: key + ".", isTemplate: isTemplate)
             case .binary:
                 entries.append(
                     Entry(key: key, text: "!!binary", line: line, defect: "cannot be !!binary"))
@@ -69,14 +86,16 @@ struct YAMLFile {
                 entries.append(
                     Entry(
                         key: key, text: "[...]", line: line,
-                        defect: "cannot be a list of anything but texts"))
+                        defect: "cannot be a list of anything but texts",
+                        meant: key.lowercased() == "initial-cluster" ? value.members : nil))
             case .sequence(let items):
                 var texts: [String] = []
                 for case .scalar(let text, _) in items.map(\.content) {
                     try count(text, line)
                     texts.append(text)
                 }
-                entries.append(Entry(key: key, text: texts.joined(separator: ","), line: line))
+                let text = texts.joined(separator: ",")
+                entries.append(Entry(key: key, text: text, line: line, isUnset: isTemplate))
             case .scalar(let text, let isPlain):
                 try count(text, line)
                 var entry = Entry(key: key, text: text, line: line)
@@ -84,6 +103,8 @@ struct YAMLFile {
                     entry.integer = YAMLFile.integer(text)
                     entry.isNull = YAMLFile.isNull(text)
                 }
+                entry.isUnset = entry.isNull || isTemplate
+                if text.unicodeScalars.contains("\u{FFFD}") { entry.defect = "is not UTF-8 text" }
                 entries.append(entry)
             }
         }
@@ -121,6 +142,23 @@ struct YAMLFile {
 extension YAMLNode {
     fileprivate var isScalar: Bool {
         if case .scalar = content { true } else { false }
+    }
+
+    /// The pairs of a map, or of a list of maps, as `NAME=URL,…`; `nil` for any other node.
+    fileprivate var members: String? {
+        var items = [self]
+        if case .sequence(let list) = content { items = list }
+        var members: [String] = []
+        for item in items.prefix(100) {
+            guard case .mapping(let mapping) = item.content else { return nil }
+            for (name, value, _) in mapping.pairs.prefix(100) {
+                guard case .scalar(let url, _) = value.content, url.utf8.count < 1_000,
+                    url.contains("://")
+                else { return nil }
+                members.append("\(name)=\(url)")
+            }
+        }
+        return members.joined(separator: ",")
     }
 }
 

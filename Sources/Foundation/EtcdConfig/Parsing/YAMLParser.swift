@@ -2,6 +2,7 @@
 
 import CYAML
 import CommandLineParser
+import RuntimeCore
 
 /// A value of a YAML document. Aliases and merge keys are resolved.
 struct YAMLNode {
@@ -17,6 +18,8 @@ struct YAMLNode {
     let content: Content
     /// The depth of nesting below this node; 0 for a scalar.
     let height: Int
+    /// Whether aliases can refer to this node.
+    let isAnchored: Bool
 }
 
 /// Keys and values in the order of their first occurrence.
@@ -26,17 +29,16 @@ struct YAMLMapping {
     private(set) var pairs: [Pair] = []
     private var positions: [String: Int] = [:]
 
-    /// Adds a pair, or replaces the pair with the same key. Returns the line of the replaced pair,
-    /// if any.
+    /// Adds a pair, or replaces the pair with the same key. Returns the replaced pair, if any.
     @discardableResult
-    mutating func set(_ pair: Pair) -> Int? {
+    mutating func set(_ pair: Pair) -> Pair? {
         guard let position = positions[pair.key] else {
             positions[pair.key] = pairs.count
             pairs.append(pair)
             return nil
         }
         defer { pairs[position] = pair }
-        return pairs[position].line
+        return pairs[position]
     }
 }
 
@@ -60,9 +62,19 @@ final class YAMLParser {
     private var mergedPairs = 0
     /// Warnings about valid YAML that is probably a mistake, such as a duplicate key.
     private(set) var warnings: [String] = []
+    /// The pairs of the top level that have no effect: replaced ones, and those of later documents.
+    private(set) var ignored: [YAMLMapping.Pair] = []
 
-    init(_ text: String) {
-        let bytes = Array(text.utf8)
+    init(_ file: [UInt8]) {
+        // libyaml decodes UTF-16 itself, as etcd's library does. But it rejects a tab before a
+        // comment, and some characters in it, so it gets empty lines in the place of those.
+        let lines = String(file: file).utf8.split(separator: 10, omittingEmptySubsequences: false)
+            .map { line in
+                let first = line.first { !" \t\r".utf8.contains($0) } ?? UInt8(ascii: "#")
+                return first == UInt8(ascii: "#") && !line.dropLast().contains(13)
+                    ? [] : Array(line)
+            }
+        let bytes = file.contains(0) ? file : Array(lines.joined(separator: [10]))
         input = .allocate(capacity: bytes.count + 1)
         _ = input.initialize(from: bytes + [0])
         precondition(yaml_parser_initialize(parser) == 1, "out of memory")
@@ -81,9 +93,16 @@ final class YAMLParser {
         guard try next().type == YAML_DOCUMENT_START_EVENT else { return nil }
         let root = try node(try next(), depth: 0)
         let end = try next()
-        if (try? next())?.type != YAML_STREAM_END_EVENT {
+        var following = try? next()
+        if following?.type != YAML_STREAM_END_EVENT {
             warnings.append(
                 "line \(end.line): the first YAML document ends here; the rest is ignored")
+        }
+        while following?.type == YAML_DOCUMENT_START_EVENT,
+            let other = try? node(try next(), depth: 0), (try? next()) != nil
+        {
+            if case .mapping(let mapping) = other.content { ignored += mapping.pairs }
+            following = try? next()
         }
         return root
     }
@@ -113,7 +132,7 @@ final class YAMLParser {
             content = .mapping(mapping)
         default: content = event.isBinary ? .binary : .scalar(event.text, isPlain: event.isPlain)
         }
-        let node = YAMLNode(content: content, height: height)
+        let node = YAMLNode(content: content, height: height, isAnchored: event.anchor != nil)
         if let anchor = event.anchor { anchors[anchor] = node }
         return node
     }
@@ -129,8 +148,9 @@ final class YAMLParser {
             let value = try node(try next(), depth: depth)
             if isPlain, key == "<<" {
                 try merge(value, into: &mapping, line: event.line)
-            } else if let line = mapping.set((key, value, event.line)) {
-                warnings.append("line \(event.line): \(key) replaces the value of line \(line)")
+            } else if let old = mapping.set((key, value, event.line)) {
+                warnings.append("line \(event.line): \(key) replaces the value of line \(old.line)")
+                if depth == 1 { ignored.append(old) }
             }
         }
         return mapping
@@ -222,6 +242,10 @@ final class YAMLParser {
             text +=
                 " (\(String(cString: context)) that begins in line "
                 + "\(state.context_mark.line + 1))"
+        }
+        let written = input.split(separator: 10, omittingEmptySubsequences: false).dropFirst(line)
+        if written.first?.prefix(while: " \t".utf8.contains).contains(9) == true {
+            text += "\n   the line is indented with a tab; YAML needs spaces"
         }
         return ValueError(text)
     }

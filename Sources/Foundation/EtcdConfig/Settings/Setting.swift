@@ -157,9 +157,13 @@ extension Setting {
         "peers": "initial-cluster", "peers-file": "initial-cluster",
     ]
 
+    /// The variable with which the packaged unit names its environment file.
+    package static let serviceFileVariable: String = "ETCD_SWIFT_SERVICE_FILE"
+
     /// `ETCD_*` variables that are not settings.
     package static let otherVariables: Set<String> = [
         "ETCD_CONFIG_FILE", "ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY",
         Platform.imageVariable, RootPasswordSource.variable, RootPasswordSource.fileVariable,
+        serviceFileVariable,
     ]
 }

@@ -17,11 +17,11 @@ package struct ConfigHost {
     package var sharesAuthority: (_ issuers: String, _ trusted: String) -> Bool
     /// The files of the container; `nil` if the program does not run in our container image.
     package var container: (any ContainerFiles)?
-    /// Returns the problems of the TLS files that a valid configuration names. Only `config check`
-    /// calls it, because a startup loads these files itself.
-    package var checkCertificates: (ServerConfig) -> [ConfigProblem] = { _ in [] }
-    /// Returns the problems of the password of root. Only `config check` calls it, too.
-    package var checkRootPassword: (RootPasswordSource) -> [ConfigProblem] = { _ in [] }
+    /// Returns whether a path exists.
+    package var exists: (_ path: String) -> Bool = { _ in true }
+    /// Returns what would keep a member with a valid configuration from starting. Only
+    /// `config check` calls it, because a startup takes these steps itself.
+    package var tryStart: (ServerConfig) -> [ConfigProblem] = { _ in [] }
 
     package init(
         defaultAddress: @escaping () -> String? = { nil },

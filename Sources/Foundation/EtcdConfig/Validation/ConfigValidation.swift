@@ -12,7 +12,7 @@ struct ConfigValidation {
     init(_ sources: SettingSources, host: ConfigHost) {
         let findings = ConfigDiagnostics(sources)
         settings = sources.settings
-        var config = settings.serverConfig(CheckedSettings(settings, host: host, findings))
+        var config = settings.serverConfig(CheckedSettings(sources, host: host, findings))
         config.rootPassword = sources.rootPassword
         self.config = config
         ProtectionRules(settings: settings, findings: findings).checkPeerPort(config, host: host)
@@ -39,7 +39,8 @@ struct CheckedSettings {
     let tracing: TracingSettings?
 
     /// Runs all rules. The problems are reported in the order of the rules.
-    fileprivate init(_ settings: Settings, host: ConfigHost, _ findings: ConfigDiagnostics) {
+    fileprivate init(_ sources: SettingSources, host: ConfigHost, _ findings: ConfigDiagnostics) {
+        let settings = sources.settings
         let member = ConfiguredMember(settings, host: host)
         self.member = member
         let sourceRules = SourceRules(settings: settings, member: member, findings: findings)
@@ -47,6 +48,7 @@ struct CheckedSettings {
         let protectionRules = ProtectionRules(settings: settings, findings: findings)
         let authRules = AuthRules(settings: settings, findings: findings)
 
+        UnreadRules(sources: sources, member: member, findings: findings).check()
         sourceRules.check(invalidVariables: host.invalidVariables)
         gates = gateRules.check()
         LimitRules(settings: settings, findings: findings).check()

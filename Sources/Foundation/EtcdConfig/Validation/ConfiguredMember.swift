@@ -10,6 +10,8 @@ struct ConfiguredMember {
     /// Whether the data directory already holds a member's data. The bootstrap settings are then
     /// ignored.
     let isInitialized: Bool
+    /// Whether the data directory has that data, too, and not only a separate WAL directory.
+    let hasData: Bool
     /// Whether this process runs as a v2 proxy. If the data directory holds a member's WAL, that
     /// member starts regardless of `--proxy`.
     let isProxy: Bool
@@ -24,10 +26,14 @@ struct ConfiguredMember {
         dataDirectory = imageDirectory?.data ?? given
         walDirectory = imageDirectory?.log ?? settings.text("wal-dir")
         isInitialized = host.isInitialized(dataDirectory, walDirectory)
+        hasData = isInitialized && (walDirectory.isEmpty || host.exists("\(dataDirectory)/member"))
         isProxy = settings.text("proxy") != ProxySettings.Mode.off.rawValue && !isInitialized
         listenURLs = settings.urls("listen-peer-urls") + settings.urls("listen-client-urls")
         self.host = host
     }
+
+    /// Returns whether another data directory holds a member's data.
+    func isInitialized(in directory: String) -> Bool { host.isInitialized(directory, "") }
 
     /// Returns the address of the default route's interface.
     func defaultAddress() -> String? { host.defaultAddress() }

@@ -7,19 +7,12 @@ package import RuntimePosix
 
 /// The check at startup that the process can write to its data directory.
 package enum DirectoryAccess {
-    /// Creates the directory if it is missing, and warns about permissions and unknown files.
-    package static func run(_ directory: DataDirectory, in files: PosixFileSystem, logger: Logger)
+    /// Throws if a member could not use the directory. Changes nothing.
+    package static func check(_ directory: DataDirectory, in files: PosixFileSystem)
         throws(BootstrapError)
     {
-        do throws(FileError) {
-            try files.createDirectory(directory.root, permissions: 0o700)
-            if let info = try files.info(directory.root), info.permissions & 0o077 != 0 {
-                logger.warning(
-                    "check file permission: other users can access the data directory",
-                    metadata: [
-                        "dir": "\(directory.root)", "recommended": "chmod 700 \(directory.root)",
-                    ])
-            }
+        try describing(directory) { () throws(FileError) in
+            if try files.info(directory.root) == nil { return }
             let names = try files.list(directory.root)
             if names.contains("member"), names.contains("proxy") {
                 throw FileError(
@@ -37,8 +30,26 @@ package enum DirectoryAccess {
                     reason: "a restore has not finished; wait for it, or see "
                         + "troubleshooting.md#a-restore-has-not-finished")
             }
+        }
+    }
+
+    /// Creates the directory if it is missing, and warns about permissions and unknown files.
+    package static func create(
+        _ directory: DataDirectory, in files: PosixFileSystem, logger: Logger
+    )
+        throws(BootstrapError)
+    {
+        try describing(directory) { () throws(FileError) in
+            try files.createDirectory(directory.root, permissions: 0o700)
+            if let info = try files.info(directory.root), info.permissions & 0o077 != 0 {
+                logger.warning(
+                    "check file permission: other users can access the data directory",
+                    metadata: [
+                        "dir": "\(directory.root)", "recommended": "chmod 700 \(directory.root)",
+                    ])
+            }
             let known = ["member", "proxy", "fixtures", "lost+found", DirectoryLock.fileName]
-            for name in names where !known.contains(name) {
+            for name in try files.list(directory.root) where !known.contains(name) {
                 if name.hasPrefix(DataDirectory.beforeRestorePrefix) { continue }
                 logger.warning(
                     "found invalid file under data directory",
@@ -48,6 +59,14 @@ package enum DirectoryAccess {
             try files.open(probe, .replace, permissions: 0o600).close()
             // Another process that starts on this directory may have deleted it already.
             try? files.remove(probe)
+        }
+    }
+
+    private static func describing(_ directory: DataDirectory, _ body: () throws(FileError) -> Void)
+        throws(BootstrapError)
+    {
+        do {
+            try body()
         } catch {
             throw BootstrapError("cannot access data directory \(directory.root)", cause: error)
         }

@@ -129,41 +129,6 @@ package struct MemberStorage: Sendable {
         }
     }
 
-    /// Returns the kind of authentication tokens that `--auth-token` selects. For signed tokens,
-    /// reads the key files.
-    package func tokens() throws(BootstrapError) -> TokenKind {
-        switch config.authTokens {
-        case .none: return .none
-        case .simple(let seconds): return .simple(seconds: seconds)
-        case .signed(let method, let publicFile, let privateFile, let ttlSeconds):
-            let publicKey = try keyFile(publicFile, option: "pub-key")
-            let privateKey = try keyFile(privateFile, option: "priv-key")
-            do throws(WebTokenKeyError) {
-                guard let algorithm = WebTokenAlgorithm(rawValue: method) else {
-                    throw .invalidOptions
-                }
-                return .signed(
-                    WebTokens(
-                        key: try WebTokenKey(
-                            algorithm, publicKey: publicKey, privateKey: privateKey),
-                        ttlSeconds: ttlSeconds))
-            } catch {
-                throw BootstrapError("--auth-token", cause: error)
-            }
-        }
-    }
-
-    private func keyFile(_ path: String, option: String) throws(BootstrapError) -> Bytes? {
-        if path.isEmpty { return nil }
-        do throws(FileError) {
-            return Bytes(try fileSystem.readToEnd(path))
-        } catch {
-            throw BootstrapError(
-                description: "--auth-token: auth: invalid auth options (\(option): \(error))",
-                adviceTopic: error.adviceTopic)
-        }
-    }
-
     /// Applies `--force-new-cluster`.
     ///
     /// - Parameter applied: the applied index of the database.
@@ -211,6 +176,41 @@ extension ReplicaConfiguration {
 }
 
 extension ServerConfig {
+    /// Returns the kind of authentication tokens that `--auth-token` selects. For signed tokens,
+    /// reads the key files.
+    package func tokens() throws(BootstrapError) -> TokenKind {
+        switch authTokens {
+        case .none: return .none
+        case .simple(let seconds): return .simple(seconds: seconds)
+        case .signed(let method, let publicFile, let privateFile, let ttlSeconds):
+            let publicKey = try keyFile(publicFile, option: "pub-key")
+            let privateKey = try keyFile(privateFile, option: "priv-key")
+            do throws(WebTokenKeyError) {
+                guard let algorithm = WebTokenAlgorithm(rawValue: method) else {
+                    throw .invalidOptions
+                }
+                return .signed(
+                    WebTokens(
+                        key: try WebTokenKey(
+                            algorithm, publicKey: publicKey, privateKey: privateKey),
+                        ttlSeconds: ttlSeconds))
+            } catch {
+                throw BootstrapError("--auth-token", cause: error)
+            }
+        }
+    }
+
+    private func keyFile(_ path: String, option: String) throws(BootstrapError) -> Bytes? {
+        if path.isEmpty { return nil }
+        do throws(FileError) {
+            return Bytes(try PosixFileSystem().readToEnd(path))
+        } catch {
+            throw BootstrapError(
+                description: "--auth-token: auth: invalid auth options (\(option): \(error))",
+                adviceTopic: error.adviceTopic)
+        }
+    }
+
     /// The shares of this process's memory, with those of the features that are on.
     fileprivate var memoryShares: MemoryShares {
         var features: MemoryShares.Features = []

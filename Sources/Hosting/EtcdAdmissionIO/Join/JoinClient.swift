@@ -231,7 +231,7 @@ extension JoinSettings {
     /// Returns the password in `--join-password-file`. May block.
     package func readPassword() throws(BootstrapError) -> String {
         do {
-            return try PasswordText.read(file: try PosixFileSystem().contents(of: passwordFile))
+            return try PasswordText.read(file: try PosixFileSystem().readToEnd(passwordFile))
         } catch {
             throw BootstrapError("--join-password-file", cause: error, situation: .noLogin)
         }

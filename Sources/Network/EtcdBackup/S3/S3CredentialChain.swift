@@ -73,12 +73,7 @@ actor S3CredentialChain {
         let isRequired =
             !file.isEmpty || environment["AWS_PROFILE"] != nil && profile.isEmpty
             || ["role_arn", "credential_process", "sso_role_name"].contains { profile[$0] != nil }
-        if isRequired, profile["web_identity_token_file"] == nil {
-            throw BackupError(
-                "the profile [\(profile.name)] of \(file.isEmpty ? "the shared AWS files" : file) "
-                    + "must have either aws_access_key_id and aws_secret_access_key, or role_arn "
-                    + "and web_identity_token_file")
-        }
+        if isRequired { try profile.checkCredentials(file: file) }
         return try await credentialsOfRole(profile)
     }
 

@@ -84,15 +84,26 @@ struct S3Profile {
             sessionToken: self["aws_session_token"])
     }
 
+    /// Throws unless the profile has keys, or a web identity.
+    ///
+    /// - Parameter file: the credentials file of the settings; empty for the shared files.
+    func checkCredentials(file: String) throws(BackupError) {
+        if credentials != nil && self["role_arn"] == nil || self["web_identity_token_file"] != nil {
+            return
+        }
+        throw BackupError(
+            "the profile [\(name)] of \(file.isEmpty ? "the shared AWS files" : file) must have "
+                + "either aws_access_key_id and aws_secret_access_key, or role_arn and "
+                + "web_identity_token_file")
+    }
+
     /// Adds the lines `key = value` of this profile's section, those before the first section,
     /// and the sections `[services NAME]`.
     private mutating func add(_ file: [UInt8]) throws(ValueError) {
         if file.contains(0) { throw ValueError("the file is not UTF-8 text") }
         var section = [name]
         var parent: (key: String, indentation: Int)?
-        // A byte order mark would hide the first heading, and so select another profile's keys.
-        let text = String(decoding: file.trimmingPrefix([0xEF, 0xBB, 0xBF]), as: UTF8.self)
-        for line in text.split(whereSeparator: \.isNewline) {
+        for line in String(file: file).split(whereSeparator: \.isNewline) {
             let parts = line.split(separator: "=", maxSplits: 1).map(\.trimmingBlanks)
             guard let first = parts.first, let mark = first.first, !"#;".contains(mark) else {
                 continue

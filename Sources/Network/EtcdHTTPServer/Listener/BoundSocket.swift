@@ -41,6 +41,11 @@ package struct BoundSocket: Sendable {
             var isReused: CInt = 1
             let size = socklen_t(MemoryLayout<CInt>.size)
             setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &isReused, size)
+            // As in Go, `::` includes IPv4, even if the host has set `net.ipv6.bindv6only`.
+            var isOnlyIPv6: CInt = 0
+            if place.protocol == .inet6 {
+                setsockopt(descriptor, CInt(IPPROTO_IPV6), IPV6_V6ONLY, &isOnlyIPv6, size)
+            }
         }
         let result = place.withSockAddr { Glibc.bind(descriptor, $0, socklen_t($1)) }
         guard result == 0 else {
@@ -60,6 +65,27 @@ package struct BoundSocket: Sendable {
         } else if errno == ENXIO {
             unlink(path)
         }
+    }
+
+    /// Returns whether this socket is bound to the path or the port of `address`.
+    ///
+    /// - Parameter comparesHost: whether it must be bound to that very IP address.
+    package func isBound(to address: ListenAddress, comparesHost: Bool) -> Bool {
+        var storage = sockaddr_storage()
+        var size = socklen_t(MemoryLayout<sockaddr_storage>.size)
+        let own: SocketAddress? = withUnsafeMutableBytes(of: &storage) { bytes in
+            let place = bytes.baseAddress?.assumingMemoryBound(to: sockaddr.self)
+            guard getsockname(descriptor, place, &size) == 0 else { return nil }
+            return switch CInt(bytes.load(as: sa_family_t.self)) {
+            case AF_INET: SocketAddress(bytes.load(as: sockaddr_in.self))
+            case AF_INET6: SocketAddress(bytes.load(as: sockaddr_in6.self))
+            case AF_UNIX: SocketAddress(bytes.load(as: sockaddr_un.self))
+            default: nil
+            }
+        }
+        guard let own, let wanted = try? address.resolved() else { return false }
+        return own.port == wanted.port && own.pathname == wanted.pathname
+            && (!comparesHost || own.ipAddress == wanted.ipAddress)
     }
 
     /// Starts to queue connections in the kernel, or changes the length of the queue. Two processes

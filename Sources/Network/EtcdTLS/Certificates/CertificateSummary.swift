@@ -31,8 +31,8 @@ package struct CertificateSummary: Sendable, Hashable {
 
     /// Reads all certificates of a PEM file.
     package static func read(_ path: String) throws(TLSError) -> [CertificateSummary] {
-        try PEMText.certificates(in: try FileText.read(path)).map { der throws(TLSError) in
-            CertificateSummary(try X509Certificate(der: der))
+        try TLSFile.chain(path).map { certificate throws(TLSError) in
+            CertificateSummary(try X509Certificate(certificate))
         }
     }
 

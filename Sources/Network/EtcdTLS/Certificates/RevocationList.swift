@@ -1,16 +1,19 @@
 //  The certificate revocation lists of a file (RFC 5280, 5). As in etcd, only the serial numbers
 //  are used.
 
+import PEM
 import SwiftASN1
 
 struct RevocationList: Sendable {
     private let serials: Set<[UInt8]>
 
     /// Parses one or more revocation lists in DER or PEM.
-    init(_ bytes: [UInt8]) throws(TLSError) {
+    init(_ bytes: [UInt8], path: String = "") throws(TLSError) {
         do {
-            if bytes.first != 0x30 {
-                serials = try Self.parseAll(Self.unwrapped(bytes))
+            // DER begins with a sequence, and has the tag of an object identifier, unlike text.
+            if bytes.first != 0x30 || !bytes.contains(0x06) {
+                serials = try Self.parseAll(
+                    PEMFile(bytes).documents(of: .revocationList).flatMap(\.derBytes))
             } else if bytes.last == 0x0A, let all = try? Self.parseAll(bytes.dropLast()) {
                 // Editors and templates end a file with a line break, which etcd ignores.
                 serials = all
@@ -18,7 +21,7 @@ struct RevocationList: Sendable {
                 serials = try Self.parseAll(bytes)
             }
         } catch {
-            throw TLSError("malformed certificate revocation list: \(error)")
+            throw TLSError("malformed certificate revocation list (\(path)): \(error)")
         }
     }
 
@@ -30,15 +33,6 @@ struct RevocationList: Sendable {
     /// Returns `number` without its leading zeros.
     private static func significant(_ number: some Collection<UInt8>) -> [UInt8] {
         Array(number.drop { $0 == 0 })
-    }
-
-    /// Returns the DER bytes of all revocation lists in a PEM file. Skips other PEM documents, such
-    /// as the certificate of the CA.
-    private static func unwrapped(_ bytes: [UInt8]) throws -> [UInt8] {
-        // A list in DER between the documents would be taken for a comment.
-        if bytes.contains(0) { throw ASN1Error.invalidPEMDocument(reason: "PEM mixed with DER") }
-        return try PEMDocument.parseMultiple(pemString: String(decoding: bytes, as: UTF8.self))
-            .filter { $0.discriminator.hasSuffix("CRL") }.flatMap(\.derBytes)
     }
 
     private static func parseAll(_ bytes: [UInt8]) throws -> Set<[UInt8]> {

@@ -25,9 +25,6 @@ package enum SharedAuthority {
     }
 
     private static func authorities(in path: String) -> [X509Certificate] {
-        if path.isEmpty { return SystemAuthorities.read() }
-        return PEMText.certificates(in: (try? FileText.read(path)) ?? []).compactMap {
-            try? X509Certificate(der: $0)
-        }
+        (try? SystemAuthorities.read(unless: path)) ?? []
     }
 }

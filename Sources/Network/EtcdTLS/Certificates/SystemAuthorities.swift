@@ -1,29 +1,9 @@
-//  Reads PEM certificates, and the CA certificates of the system.
+//  The CA certificates of the system.
 
-import FoundationEssentials
 import Glibc
 import NIOSSL
-
-enum PEMText {
-    /// The DER encoding of all certificates in `text`. Ignores other content and malformed
-    /// certificates, as Go does.
-    static func certificates(in text: [UInt8]) -> [[UInt8]] {
-        var found: [[UInt8]] = []
-        var content: String?
-        for line in String(decoding: text, as: UTF8.self).split(whereSeparator: \.isNewline) {
-            if line.contains("-----BEGIN CERTIFICATE-----") {
-                content = ""
-            } else if line.contains("-----END CERTIFICATE-----") {
-                let data = Data(base64Encoded: content ?? "", options: .ignoreUnknownCharacters)
-                if let data, !data.isEmpty { found.append(Array(data)) }
-                content = nil
-            } else {
-                content? += line
-            }
-        }
-        return found
-    }
-}
+import PEM
+import SwiftASN1
 
 /// The CAs of the operating system, which are trusted if no CA is configured.
 enum SystemAuthorities {
@@ -34,15 +14,18 @@ enum SystemAuthorities {
         "/etc/ssl/cert.pem",
     ]
 
+    /// Returns the CAs in the file `path`, or those of the system if that is empty.
+    static func read(unless path: String) throws(TLSError) -> [X509Certificate] {
+        path.isEmpty ? try read() : try TLSFile.authorities(path)
+    }
+
     /// Reads the first existing file. As in Go, `SSL_CERT_FILE` replaces the list of paths. Empty
-    /// if there is no file.
-    static func read() -> [X509Certificate] {
+    /// if there is no file. Skips the certificates that Go cannot parse.
+    private static func read() throws(TLSError) -> [X509Certificate] {
         let chosen = getenv("SSL_CERT_FILE").map { [String(cString: $0)] } ?? files
-        for file in chosen {
-            guard let text = try? FileText.read(file) else { continue }
-            return PEMText.certificates(in: text).compactMap { try? X509Certificate(der: $0) }
-        }
-        return []
+        guard let file = chosen.first(where: { access($0, R_OK) == 0 }) else { return [] }
+        return try TLSFile.read(file, or: "invalid CAs of the system") { $0.documents }
+            .compactMap { try? X509Certificate(der: $0.derBytes) }
     }
 }
 

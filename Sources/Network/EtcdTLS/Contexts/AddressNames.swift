@@ -9,7 +9,7 @@ enum AddressNames {
 
     /// The names in `/etc/hosts`, or if there are none, those in DNS (PTR records). Blocks.
     static func names(of address: String) -> [String] {
-        let listed = (try? FileText.read("/etc/hosts")).map { names(of: address, in: $0) } ?? []
+        let listed = (try? TLSFile.bytes("/etc/hosts")).map { names(of: address, in: $0) } ?? []
         return listed.isEmpty ? recorded(of: address) : listed
     }
 

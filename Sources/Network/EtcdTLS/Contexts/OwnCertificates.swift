@@ -14,12 +14,7 @@ package struct OwnCertificates {
     /// `nil` if the other side verifies nothing.
     private let verifier: CertificateVerifier?
 
-    /// Loads all files. Throws if a `TLSContext` could not use one of them.
     package init(_ options: TLSOptions) throws(TLSError) {
-        _ = try TLSContext(options)
-        if !options.revocationFile.isEmpty {
-            _ = try RevocationList(try FileText.read(options.revocationFile))
-        }
         self.options = options
         verifier = options.hasCertificate ? try TLSContextMaker(options).verifier() : nil
     }
@@ -44,8 +39,7 @@ package struct OwnCertificates {
         throws(TLSError) -> Rejection?
     {
         guard let verifier else { return nil }
-        let chain = try PEMText.certificates(in: try FileText.read(path)).map {
-            der throws(TLSError) in try X509Certificate(der: der)
+        let chain = try TLSFile.chain(path).map { each throws(TLSError) in try X509Certificate(each)
         }
         do throws(TLSError) {
             try verifier.verify(chain, as: purpose)

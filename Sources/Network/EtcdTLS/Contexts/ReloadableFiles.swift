@@ -1,6 +1,5 @@
 //  Reloads values that are created from files when one of the files changes.
 
-import Glibc
 import NIOCore
 import RuntimePosix
 
@@ -13,33 +12,20 @@ struct ReloadableFiles<Value: Sendable>: Sendable {
     private(set) var value: Value
     private var stamps: [FileStamp?]
     private var retryAt: NIODeadline?
-    private var substitute: (@Sendable (TLSError) -> Value)?
+    private let substitute: (@Sendable (TLSError) -> Value)?
 
     /// Whether the last attempt to create the value has failed.
     var isFailing: Bool { retryAt != nil }
 
-    init(_ paths: [String], make: () throws(TLSError) -> Value) throws(TLSError) {
-        self.paths = paths
-        stamps = paths.map { FileStamp($0) }
-        value = try make()
-    }
-
-    /// Creates the value without throwing.
-    ///
-    /// - Parameter substitute: provides the value to use whenever `make` has failed.
+    /// - Parameter substitute: provides the value to use when `make` fails in `refresh`.
     init(
-        _ paths: [String], substitute: @escaping @Sendable (TLSError) -> Value,
+        _ paths: [String], substitute: (@Sendable (TLSError) -> Value)? = nil,
         make: () throws(TLSError) -> Value
-    ) {
+    ) throws(TLSError) {
         self.substitute = substitute
         self.paths = paths
         stamps = paths.map { FileStamp($0) }
-        do throws(TLSError) {
-            value = try make()
-        } catch {
-            value = substitute(error)
-            retryAt = .now() + Self.retryPause
-        }
+        value = try make()
     }
 
     mutating func amend(_ body: (inout Value) -> Void) { body(&value) }
@@ -81,25 +67,4 @@ package enum TLSNotice: Sendable {
     /// The files cannot be used. Their previous content stays in use, unless the file is a
     /// revocation list.
     case failed(TLSError, [String])
-}
-
-enum FileText {
-    /// Reads a whole file. Errors have Go's texts.
-    static func read(_ path: String) throws(TLSError) -> [UInt8] {
-        func failure(_ operation: String) -> TLSError {
-            TLSError("\(operation) \(path): \(String(cString: strerror(errno)).lowercased())")
-        }
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw failure("open") }
-        defer { close(descriptor) }
-        var bytes: [UInt8] = []
-        var part = [UInt8](repeating: 0, count: 64 << 10)
-        while true {
-            let count = Glibc.read(descriptor, &part, part.count)
-            if count < 0, errno == EINTR { continue }
-            guard count >= 0 else { throw failure("read") }
-            if count == 0 { return bytes }
-            bytes += part[..<count]
-        }
-    }
 }

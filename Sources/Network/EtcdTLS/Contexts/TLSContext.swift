@@ -26,7 +26,7 @@ package final class TLSContext: Sendable {
     private enum Revoked: Sendable {
         case noList
         case list(RevocationList)
-        /// The file of the revocation list is invalid, so it is unknown which certificates are
+        /// The file of the revocation list has become invalid, so it is unknown which certificates are
         /// revoked. As in etcd, new connections with a client certificate are rejected, and open
         /// ones stay.
         case unknown(TLSError)
@@ -90,12 +90,11 @@ package final class TLSContext: Sendable {
             try Self.makeContexts(options)
         }
         let listFiles = options.revocationFile.isEmpty ? [] : [options.revocationFile]
-        let revoked = ReloadableFiles(listFiles, substitute: { .unknown($0) }) {
+        let revoked = try ReloadableFiles(listFiles, substitute: { .unknown($0) }) {
             () throws(TLSError) in
             try Self.makeRevoked(options)
         }
         state = Locked(State(contexts: contexts, revoked: revoked))
-        if case .unknown(let error) = revoked.value { report(.failed(error, listFiles)) }
     }
 
     /// Reads all files again, even unchanged ones.
@@ -319,7 +318,8 @@ package final class TLSContext: Sendable {
 
     private static func makeRevoked(_ options: TLSOptions) throws(TLSError) -> Revoked {
         guard !options.revocationFile.isEmpty else { return .noList }
-        return .list(try RevocationList(try FileText.read(options.revocationFile)))
+        let path = options.revocationFile
+        return .list(try RevocationList(try TLSFile.bytes(path), path: path))
     }
 }
 

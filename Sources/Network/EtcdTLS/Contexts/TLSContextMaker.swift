@@ -23,7 +23,7 @@ struct TLSContextMaker {
             configuration.trustRoots = .certificates(
                 options.trustedCAFile.isEmpty
                     ? []
-                    : try authorities().compactMap {
+                    : try TLSFile.authorities(options.trustedCAFile).compactMap {
                         try? NIOSSLCertificate(bytes: $0.der, format: .der)
                     })
             configuration.sendCANameList = true
@@ -71,8 +71,7 @@ struct TLSContextMaker {
     }
 
     private func checkCommonName(_ path: String) throws(TLSError) {
-        guard let der = PEMText.certificates(in: try FileText.read(path)).first else { return }
-        let name = try X509Certificate(der: der).commonName
+        let name = try X509Certificate(TLSFile.chain(path)[0]).commonName
         if !name.isEmpty { throw TLSError("cert has non empty Common Name (\(name)): \(path)") }
     }
 
@@ -80,8 +79,7 @@ struct TLSContextMaker {
     /// server is trusted, and clients need none.
     func verifier() throws(TLSError) -> CertificateVerifier? {
         if options.trustsAnyServer, !options.verifiesClients { return nil }
-        return CertificateVerifier(
-            options.trustedCAFile.isEmpty ? SystemAuthorities.read() : try authorities())
+        return CertificateVerifier(try SystemAuthorities.read(unless: options.trustedCAFile))
     }
 
     private func apply(to configuration: inout TLSConfiguration) {
@@ -109,11 +107,19 @@ struct TLSContextMaker {
             return try NIOSSLContext(configuration: configuration)
         } catch {
             // All other errors have been detected before.
+            if certificate.isEmpty { throw TLSError("tls: \(error)") }
+            let place = configuration.certificateChain.firstIndex { other in
+                var attempt = configuration
+                attempt.certificateChain = [other]
+                return (try? NIOSSLContext(configuration: attempt)) != nil
+            }
             throw TLSError(
-                certificate.isEmpty
-                    ? "tls: \(error)"
-                    : "tls: private key does not match public key (certificate \(certificate), "
-                        + "key \(key))")
+                "tls: private key does not match public key (certificate \(certificate), "
+                    + "key \(key))"
+                    + (place.map {
+                        ": the chain is in the wrong order; move certificate \($0 + 1), which "
+                            + "belongs to the key, to the top of the file"
+                    } ?? ""))
         }
     }
 
@@ -124,36 +130,7 @@ struct TLSContextMaker {
             throw TLSError(
                 "KeyFile and CertFile must both be present[key: \(key), cert: \(certificate)]")
         }
-        let chain = try certificates(
-            in: certificate, otherwise: "tls: failed to find any PEM data in certificate input")
-        let bytes = try FileText.read(key)
-        let privateKey: NIOSSLPrivateKey
-        do {
-            privateKey = try NIOSSLPrivateKey(bytes: bytes, format: .pem)
-        } catch {
-            throw TLSError("tls: failed to find any PEM data in key input (\(key))")
-        }
-        return (chain.map { .certificate($0) }, .privateKey(privateKey))
-    }
-
-    private func authorities() throws(TLSError) -> [X509Certificate] {
-        let path = options.trustedCAFile
-        let found = PEMText.certificates(in: try FileText.read(path))
-        if found.isEmpty { throw TLSError("no CA certificate in the file (\(path))") }
-        do throws(TLSError) {
-            return try found.map { der throws(TLSError) in try X509Certificate(der: der) }
-        } catch {
-            throw TLSError("\(error) (\(path))")
-        }
-    }
-
-    private func certificates(in path: String, otherwise failure: String) throws(TLSError)
-        -> [NIOSSLCertificate]
-    {
-        let bytes = try FileText.read(path)
-        guard let found = try? NIOSSLCertificate.fromPEMBytes(bytes), !found.isEmpty else {
-            throw TLSError("\(failure) (\(path))")
-        }
-        return found
+        let chain = try TLSFile.chain(certificate)
+        return (chain.map { .certificate($0) }, .privateKey(try TLSFile.key(key)))
     }
 }

@@ -49,7 +49,7 @@ package struct TLSOptions: Sendable, Hashable {
     package var verifiesClients: Bool { requiresClientCertificate || !trustedCAFile.isEmpty }
 
     /// All files that the TLS contexts depend on.
-    var files: [String] {
+    package var files: [String] {
         [certificateFile, keyFile, clientCertificateFile, clientKeyFile, trustedCAFile].filter {
             !$0.isEmpty
         }

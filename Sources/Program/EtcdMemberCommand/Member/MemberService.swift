@@ -49,7 +49,8 @@ final class MemberService: Sendable {
     /// Starts the replica and serves the peer port. Clients are accepted later, when the member has
     /// joined its cluster.
     init(
-        starting config: ServerConfig, rootPassword: String?, systemd: ServiceManager,
+        starting config: ServerConfig, _ inputs: StartInputs, rootPassword: String?,
+        systemd: ServiceManager,
         clock: SystemClock, log: LogSink, logger: Logger
     ) async throws {
         self.config = config
@@ -62,10 +63,14 @@ final class MemberService: Sendable {
         self.events = events
 
         var start = try MemberStart(
-            config, systemd: systemd, clock: clock, log: log, logger: logger
+            config, inputs, systemd: systemd, clock: clock, log: log, logger: logger
         ) {
             stop.yield(.removed($0))
         }
+        // The first notification arms systemd's watchdog, and so does the process before a repair.
+        // So the notifications must go on until the roles run.
+        let keepAlives = Task { await systemd.sendKeepAlives() }
+        defer { keepAlives.cancel() }
         try await start.awaitAdmission()
         guard let (files, parts, listeners) = start.opened else {
             preconditionFailure("no files are open")

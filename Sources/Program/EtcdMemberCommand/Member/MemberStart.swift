@@ -50,14 +50,15 @@ struct MemberStart: AdmissionHost {
     /// The HTTP client of the peer transport, and of other requests of the running member.
     private let client: HTTPClient
 
-    /// Binds the ports, checks the data directory, and opens every file that the settings name.
+    /// Binds the ports, creates the data directory, and opens the audit log.
     ///
     /// Creates no WAL and contacts no other member. So after a failure here, the operator can
     /// correct the settings and start again: no WAL is left behind that would override them.
     ///
     /// - Parameter onRemoval: called when a peer says that this member was removed.
     init(
-        _ config: ServerConfig, systemd: ServiceManager, clock: SystemClock, log: LogSink,
+        _ config: ServerConfig, _ inputs: StartInputs, systemd: ServiceManager, clock: SystemClock,
+        log: LogSink,
         logger: Logger, onRemoval: @escaping @Sendable (String) -> Void
     ) throws {
         self.log = log
@@ -69,14 +70,9 @@ struct MemberStart: AdmissionHost {
         // The stored settings keep the flag for the metrics, because the next process will obey it.
         var config = config
         if ProcessRestart.hasIgnoredForce { config.forceNewCluster = false }
-        guard FileDescriptors.limit > Limits.reservedDescriptors else {
-            throw BootstrapError(
-                description: "file descriptor limit[\(FileDescriptors.limit)] of etcd process is "
-                    + "too low; please set higher than \(Limits.reservedDescriptors)")
-        }
         let directory = DataDirectory(config)
         let files = PosixFileSystem()
-        let hasWAL = try Bootstrap.hasWAL(directory, in: files)
+        let hasWAL = inputs.hasWAL
         StartLog.starting(config, isInitialized: hasWAL, logger: logger)
         if config.forceNewCluster, !hasWAL {
             logger.warning(
@@ -89,11 +85,11 @@ struct MemberStart: AdmissionHost {
         try ports.listenForPeers()
         let loops = MemberLoops()
         self.loops = loops
-        try DirectoryAccess.run(directory, in: files, logger: logger)
-        tls = try MemberTLS.open(config, logger: logger)
+        try DirectoryAccess.create(directory, in: files, logger: logger)
+        tls = try inputs.tls.completed(logger: logger)
         let progress = StartProgress(loop: loops.clients.next(), systemd: systemd, logger: logger)
         storage = MemberStorage(config, progress: progress, logger: logger)
-        tokens = try storage.tokens()
+        tokens = inputs.tokens
         audit = try config.audit.map { settings throws(FileError) in
             try MemberAudit(settings, loop: loops.clients.next(), clock: clock, logger: logger)
         }
@@ -115,10 +111,8 @@ struct MemberStart: AdmissionHost {
     mutating func awaitAdmission() async throws {
         let local = admission.local
         let systemd = systemd
-        // After a repair the process restarts itself, and systemd's watchdog is still active then.
-        let keepAlives = Task { await systemd.sendKeepAlives { local.state != .member } }
         let extensions = Task { await systemd.extendStart { local.isRepairing } }
-        defer { for task in [keepAlives, extensions] { task.cancel() } }
+        defer { extensions.cancel() }
         await admission.serveLocalSockets(on: loops.clients)
         do {
             guard case .stop(let reason) = try await admission.start(on: &self) else { return }

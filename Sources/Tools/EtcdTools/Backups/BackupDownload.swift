@@ -81,7 +81,7 @@ extension BackupDownload {
                 // A pipe of another user, as in a container, cannot be opened again.
                 let bytes =
                     path == "/dev/stdin" ? ToolInput.all() : try PosixFileSystem().readToEnd(path)
-                identities += try AgeKey.identities(in: String(decoding: bytes, as: UTF8.self))
+                identities += try AgeKey.identities(in: String(file: bytes))
             } catch {
                 let reason = (error as? FileError)?.reason ?? "\(error)"
                 throw ToolError("--identity-file \(path): \(reason)")

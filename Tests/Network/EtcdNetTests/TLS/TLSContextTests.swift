@@ -4,6 +4,7 @@ import NIOCore
 import NIOEmbedded
 import NIOSSL
 import RuntimeCore
+import RuntimePosix
 import TestSupport
 import Testing
 
@@ -53,6 +54,30 @@ struct TLSContextTests {
         #expect(try changed { $0.clientKeyFile = other }.contains("must both be present"))
     }
 
+    @Test(
+        "that are joined, swapped or in the wrong order are read whole, or refused with the cause")
+    func savedForms() throws {
+        let directory = TemporaryDirectory()
+        let (old, new) = (try TestCA("old"), try TestCA("new"))
+        let leaf = try old.leaf("a")
+        var options = try directory.options(leaf, ca: old)
+        try directory.write("cert.pem", "\u{FEFF}" + leaf.certificate)
+        try directory.write(
+            "key.pem", "\u{FEFF}" + leaf.key.replacing("PRIVATE", with: "RSA PRIVATE"))
+        try directory.write("ca.pem", try old.pem() + new.pem())
+        _ = try TLSContext(options)
+        #expect(try CertificateSummary.read(options.trustedCAFile).map(\.name) == ["old", "new"])
+        var lines = try old.pem().split(separator: "\n")
+        lines.remove(at: 3)
+        try directory.write("ca.pem", try new.pem() + lines.joined(separator: "\n"))
+        #expect(try failure(options).contains("certificate 2 in the file is invalid"))
+        options.trustedCAFile = ""
+        try directory.write("cert.pem", try old.pem() + leaf.certificate)
+        #expect(try failure(options).contains("wrong order; move certificate 2"))
+        swap(&options.certificateFile, &options.keyFile)
+        #expect(try failure(options).contains("swapped"))
+    }
+
     @Test("are reloaded after changes, and errors are reported once without any effect")
     func rotation() throws {
         let directory = TemporaryDirectory()
@@ -91,7 +116,11 @@ struct TLSContextTests {
         let leaf = try ca.leaf("x")
         var options = try directory.options(leaf, ca: ca)
         options.revocationFile = "\(directory.path)/list"
+        #expect(try failure(options) == "open \(directory.path)/list: no such file or directory")
+        try directory.write("list", try TestCA.revocationList([[9]]))
         let context = try TLSContext(options)
+        try PosixFileSystem().remove(options.revocationFile)
+        _ = try context.server()
         let shown = try X509Certificate(
             NIOSSLCertificate(bytes: Array(leaf.certificate.utf8), format: .pem))
         let missing = try #require(context.rejection(ofClient: shown))
@@ -117,17 +146,18 @@ struct TLSContextTests {
         var attempts = 0
         func make() throws(TLSError) -> Int {
             attempts += 1
-            if attempts < 3 { throw TLSError("too many open files") }
+            if attempts == 2 || attempts == 3 { throw TLSError("too many open files") }
             return attempts
         }
-        var files = ReloadableFiles(["/dev/null"], substitute: { _ in 0 }, make: make)
-        #expect(files.refresh(make: make) == nil && attempts == 1)
-        while attempts < 3 {
+        var files = try ReloadableFiles(["/dev/null"], substitute: { _ in 0 }, make: make)
+        #expect(files.refresh(isForced: true, make: make) != nil)
+        #expect(files.refresh(make: make) == nil && attempts == 2)
+        while attempts < 4 {
             #expect(files.value == 0)
             try await Task.sleep(for: .milliseconds(100))
             _ = files.refresh(make: make)
         }
-        #expect(files.value == 3)
+        #expect(files.value == 4)
     }
 
     @Test("sessions end when their CA is removed")

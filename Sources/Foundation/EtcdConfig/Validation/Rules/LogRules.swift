@@ -151,7 +151,7 @@ extension ServerConfig.LogRotation {
         guard json.trimmingBlanks.hasPrefix("{") else {
             throw ValueError("it must be a JSON object, not \(json)")
         }
-        for entry in try YAMLFile(json).entries where !entry.isNull {
+        for entry in try YAMLFile(Array(json.utf8)).entries where !entry.isNull {
             switch entry.key.lowercased() {
             case "maxsize" where entry.isNegative, "maxage" where entry.isNegative,
                 "maxbackups" where entry.isNegative:

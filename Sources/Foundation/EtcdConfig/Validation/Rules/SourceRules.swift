@@ -34,25 +34,35 @@ struct SourceRules {
         member.imageDirectory?.check(findings)
     }
 
-    /// Warns if a valid value contains quotes, a comment or typographic characters. These are not
-    /// errors, because etcd starts with them.
+    /// Reports a valid value that contains quotes, a comment, typographic characters or the like.
+    /// etcd starts with them. It is an error if the value hides another setting, or names a
+    /// directory without the member's data.
     private func checkExtras(of setting: Setting) {
         let text = settings.text(setting.name)
         let repair = ValueRepair(text, of: setting)
         // `ClusterRules` reports these as an error.
         if setting.name == "initial-cluster", repair.extras == [ValueRepair.quotes] { return }
         guard let extras = repair.extrasText(in: "--\(setting.name)") else { return }
-        let hasData =
-            (["data-dir", "wal-dir"].contains(setting.name)
-                || setting.name == "name" && !settings.isSet("data-dir"))
-            && member.isInitialized
-        findings.warning(
-            setting.name,
-            "\(extras): \(setting.shown(text))"
-                + (hasData
-                    ? "; the member's data is stored under this name, so move it when you correct "
-                        + "the setting" : ""),
-            suggesting: setting.shown(repair.text))
+        let namesData =
+            ["data-dir", "wal-dir"].contains(setting.name)
+            || setting.name == "name" && !settings.hasText("data-dir")
+        let consequence =
+            !namesData
+            ? ""
+            : member.hasData
+                ? "; the member's data is stored under this name, so move it when you correct the "
+                    + "setting" : "; under this name, the member would start without data"
+        let isError = namesData ? !member.hasData : !repair.swallowed.isEmpty
+        findings.tolerating(if: !isError) {
+            findings.error(
+                setting.name, "\(extras): \(setting.shown(text).debugDescription)\(consequence)",
+                suggesting: repair.needsValue ? nil : setting.shown(repair.text),
+                corrections: (repair.needsValue ? ["write the value itself"] : [])
+                    + repair.swallowed.map {
+                        settings.line(
+                            $0.setting.name, $0.setting.shown($0.text), like: setting.name)
+                    })
+        }
     }
 
     private func checkSupport(of setting: Setting) {

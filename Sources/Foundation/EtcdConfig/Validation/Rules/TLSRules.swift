@@ -52,6 +52,7 @@ struct TLSRules {
             if tls.trustedCAFile.isEmpty {
                 tls.trustedCAFile = settings.text(older)
                 findings.note(.warning, older, "--\(older) is deprecated, use --\(newer)")
+                if !tls.clientCertAuth { checkAmbiguity(of: older, newer, isPeer: isPeer) }
             } else {
                 findings.warning(
                     older, "--\(older) is the older form of --\(newer), and is ignored beside it",
@@ -59,6 +60,25 @@ struct TLSRules {
             }
         }
         return tls
+    }
+
+    /// Rejects the old name of a CA file where it decides whether certificates are required. etcd
+    /// 3.4 and later reject that flag, but ignore the variable and the YAML key.
+    private func checkAmbiguity(of older: String, _ newer: String, isPeer: Bool) {
+        let kinds = isPeer ? ["peer"] : ["client", "client-http", "metrics"]
+        guard settings.origin(older) != .flag,
+            kinds.flatMap({ settings.urls("listen-\($0)-urls") }).contains(where: \.scheme.isSecure)
+        else { return }
+        let path = settings.text(older)
+        let side = isPeer ? "peers" : "clients"
+        findings.error(
+            older,
+            "\(settings.line(older, path)) is ambiguous: with it, etcd 3.3 requires certificates "
+                + "of all \(side), but etcd 3.4 and later ignore it",
+            corrections: [
+                "to require certificates, replace it with \(settings.line(newer, path, like: older))",
+                "to admit \(side) without one, delete it",
+            ])
     }
 
     // MARK: Versions and cipher suites

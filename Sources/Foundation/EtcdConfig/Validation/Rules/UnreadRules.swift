@@ -1,0 +1,89 @@
+//  Rules that keep a member from starting less protected, or on other data, than its operator has
+//  written.
+
+import CommandLineParser
+
+struct UnreadRules {
+    /// The settings outside the section Security that protect the member or its data.
+    private static let protections: Set<String> = [
+        "audit-log", "auth-token", "backup-archive-interval", "backup-recipients", "backup-url",
+        "console", "enable-v2",
+    ]
+    /// The settings that decide with which data a member without data starts.
+    private static let origins: Set<String> = [
+        "data-dir", "discovery", "discovery-endpoints", "discovery-srv", "initial-cluster",
+        "initial-cluster-state", "initial-cluster-token", "join", "replace", "wal-dir",
+    ]
+    /// The variables with which Bitnami's image fills an empty data directory from a backup.
+    private static let restores: [String] = ["ETCD_DISASTER_RECOVERY", "ETCD_START_FROM_SNAPSHOT"]
+
+    let sources: SettingSources
+    let member: ConfiguredMember
+    let findings: ConfigDiagnostics
+
+    private var settings: Settings { sources.settings }
+
+    func check() {
+        for unread in sources.unread {
+            guard let (risk, line) = loss(without: unread) else { continue }
+            findings.error(
+                unread.name,
+                "\(unread.cause), so the member would \(risk); correct or delete it",
+                corrections: [line])
+        }
+        for variable in Self.restores where !member.hasData {
+            let value = (sources.environment[variable] ?? sources.otherEntries[variable] ?? "")
+            guard ["yes", "true", "1"].contains(value.withoutQuotes.trimmingBlanks.lowercased())
+            else { continue }
+            let directory = Settings.shellQuoted(member.dataDirectory)
+            findings.error(
+                variable,
+                "\(variable) belongs to Bitnami's image, so the member would start without its "
+                    + "data; see containers.md#compose-files-for-bitnamietcd",
+                corrections: [
+                    "first run: etcd-swift snapshot restore FILE --data-dir \(directory)",
+                    "for a new cluster, delete \(variable), and set ETCD_BACKUP_URL for backups",
+                ])
+        }
+    }
+
+    /// Returns what would happen without the setting, and its correct line; `nil` if it is harmless.
+    private func loss(without unread: UnreadSetting) -> (risk: String, line: String)? {
+        let text = unread.text.trimmingBlanks
+        if text.isEmpty { return nil }
+        let isShown = !unread.isGuessed || text.hasPrefix("/") || text.contains("://")
+        guard let setting = Setting.named(unread.name) else {
+            if unread.name == "config-file", sources.configFile == nil {
+                return ("start without that file", "--config-file \(isShown ? text : "PATH")")
+            }
+            guard unread.name == "root-password", sources.rootPassword == nil else { return nil }
+            return ("start without authentication", "\(RootPasswordSource.variable)=PASSWORD")
+        }
+        let value =
+            (setting.kind == .bool ? YAMLFile.bool(text) : nil).map(SettingValue.flag)
+            ?? (try? setting.read(text))
+        // With another certificate, for example, the member is no less protected.
+        let yields = unread.yieldsToOthers || setting.isPath && setting.section == .security
+        if value == settings.value(setting.name) || yields && settings.hasText(setting.name) {
+            return nil
+        }
+        let shown =
+            isShown || setting.kind != .string ? setting.shown(value?.text ?? text) : "VALUE"
+        // A setting without a YAML key has no line that would work.
+        let line =
+            settings.preferredForm.isYAML && setting.yamlKey == nil
+            ? "use flags or a KEY=VALUE file, which have --\(setting.name)"
+            : settings.line(setting.name, shown, as: settings.preferredForm)
+        if Self.origins.contains(setting.name) {
+            return member.hasData ? nil : ("start on other data", line)
+        }
+        if setting.name == "name", !member.hasData, !settings.hasText("data-dir") {
+            return member.isInitialized(in: "\(text).etcd") ? ("start on other data", line) : nil
+        }
+        let protects =
+            setting.section == .security && setting.name != "cors"
+            || Self.protections.contains(setting.name)
+            || setting.name.hasPrefix("listen-") && text.contains("s://")
+        return protects ? ("start without this protection", line) : nil
+    }
+}

@@ -1,0 +1,258 @@
+//  A setting that was not understood never lets a member start less protected, or on other data.
+
+import EtcdConfig
+import TestSupport
+import Testing
+
+private let serviceFile = "/etc/etcd-swift/etcd-swift.conf"
+private let secure = [
+    "ETCD_LISTEN_CLIENT_URLS": "https://127.0.0.1:1", "ETCD_CERT_FILE": "/c", "ETCD_KEY_FILE": "/k",
+    "ETCD_ADVERTISE_CLIENT_URLS": "https://127.0.0.1:1",
+]
+
+private func file(_ text: String, host: ConfigHost = ConfigHost()) -> ConfigOutcome {
+    load(["--config-file=/c"], files: ["/c": text], host: host)
+}
+
+private func expectRefusal(
+    _ outcome: ConfigOutcome, _ parts: String..., place: SourceLocation = #_sourceLocation
+) {
+    let message = failure(outcome, place).message
+    for part in parts { #expect(message.contains(part), "\(message)", sourceLocation: place) }
+}
+
+@Suite("Settings that are not understood", .oneAtATime)
+struct UnreadSettingTests {
+    @Test(
+        "a misspelt protection is refused with its line, also by a member with data",
+        arguments: [
+            ("ETCD_CFG_CERT_FILE", "/c", "ETCD_CERT_FILE=/c"),
+            ("ETCD_CFG_PEER_CLIENT_CERT_AUTH", "yes", "ETCD_PEER_CLIENT_CERT_AUTH=true"),
+            (
+                "ETCD_CFG_LISTEN_PEER_URLS", "https://[::1]:1",
+                "ETCD_LISTEN_PEER_URLS='https://[::1]:1'"
+            ),
+            ("ETCD_CLIENT_CERT_AUHT", "true", "ETCD_CLIENT_CERT_AUTH=true"),
+            ("ECTD_AUTO_TLS", "true", "ETCD_AUTO_TLS=true"),
+            ("ETCD_TRUSTED_CA", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
+            ("ETCD_CRL_FILE", "/l", "ETCD_CLIENT_CRL_FILE=/l"),
+            ("etcd_backup_url", "/b", "ETCD_BACKUP_URL=/b"),
+            ("ETCD_AUDIT-LOG ", "/a", "ETCD_AUDIT_LOG=/a"),
+            ("ETCD_OPTS", "--debug --client-cert-auth", "ETCD_CLIENT_CERT_AUTH=true"),
+            ("ETCD_ROOT_PASSWD", "hush", "ETCD_ROOT_PASSWORD=PASSWORD"),
+            ("ETCD_KEY", "hush", "ETCD_KEY_FILE=VALUE"),
+            ("ETCD_CONF_FILE", "/e.yml", "--config-file /e.yml"),
+        ])
+    func protections(variable: String, value: String, line: String) {
+        let outcome = load([], [variable: value, "ETCD_NAME": "a"], host: withData)
+        expectRefusal(outcome, variable, "   correct: \(line)\n")
+        #expect(!failure(outcome).message.contains("hush"))
+    }
+
+    @Test(
+        "a misspelt origin of the data is refused, unless the member has data",
+        arguments: [
+            ("ETCD_DATADIR", "/d", "ETCD_DATA_DIR=/d"),
+            ("ETCD_CFG_WAL_DIR", "/w", "ETCD_WAL_DIR=/w"),
+            ("ETCD_INITAL_CLUSTER", "a=http://a:1", "ETCD_INITIAL_CLUSTER=a=http://a:1"),
+            ("ETCD_START_FROM_SNAPSHOT", "yes", "first run: etcd-swift snapshot restore FILE"),
+            ("ETCD_DISASTER_RECOVERY", "TRUE", "first run: etcd-swift snapshot restore FILE"),
+        ])
+    func origins(variable: String, value: String, line: String) {
+        let environment = [variable: value, "ETCD_NAME": "a"]
+        expectRefusal(load([], environment), variable, "   correct: \(line)")
+        expectRefusal(file("\(variable)=\(value)"), variable)
+        #expect(started(load([], environment, host: withData))?.dataDirectory == "a.etcd")
+    }
+
+    @Test(
+        "harmless variables stay warnings",
+        arguments: [
+            ("ETCD_PORT", "tcp://10.0.0.1:2379"), ("ETCD_SERVICE_HOST", "10.0.0.1"),
+            ("ETCD_DISCOVERY_PORT", "tcp://10.0.0.1:1"),
+            ("ETCD_PEER_PORT_2380_TCP_ADDR", "10.0.0.1"),
+            ("ETCD_CFG_LOG_LEVEL", "debug"), ("ETCD_CFG_CLIENT_CERT_AUTH", "false"),
+            ("ETCD_START_FROM_SNAPSHOT", "no"), ("ETCD_ON_K8S", "yes"), ("ETCD_VER", "v3.5.0"),
+            ("ETCD_ENDPOINTS", "https://a:1"), ("ETCD_CACERT", "/ca"), ("ETCD_DATA", "/host/etcd"),
+            ("ETCD_EXTRA_AUTH_FLAGS", "--cert-file /c"), ("ETCD_CLUSTER_DOMAIN", "a.local"),
+        ])
+    func harmless(variable: String, value: String) {
+        #expect(notices(load([], [variable: value])).contains { $0.setting == variable })
+    }
+
+    @Test("a variable that repeats a setting, or is replaced by one, is harmless")
+    func repeated() {
+        let more = ["ETCD_CFG_CERT_FILE": "/other", "ETCD_OPTS": "--data-dir /d"]
+        let outcome = load(["--data-dir=/d"], secure.merging(more) { $1 })
+        #expect(started(outcome)?.clientTLS.certFile == "/c")
+    }
+
+    @Test(
+        "YAML with the wrong structure is refused with the right line",
+        arguments: [
+            (
+                "initial-cluster:\n  n1: http://a:1\n  n2: http://b:1",
+                "initial-cluster: 'n1=http://a:1,n2=http://b:1'"
+            ),
+            ("initial-cluster:\n- n1: http://a:1", "initial-cluster: 'n1=http://a:1'"),
+            ("data-dir: {{ data }}", "a key must be a text"),
+            ("data-dir:\n  path: /d", "data-dir cannot be a map"),
+            ("etcd:\n  data-dir: /d", "correct: data-dir: '/d'"),
+            ("data_dir: /d", "correct: data-dir: '/d'"), ("ETCD_DATA_DIR: /d", "data-dir: '/d'"),
+            ("name: a\n---\ndata-dir: /d", "correct: data-dir: '/d'"),
+            (
+                "client-transport-security:\nclient-cert-auth: true",
+                "correct: client-transport-security: {client-cert-auth: true}"
+            ),
+            (
+                "peer-transport-security:\n  peer-trusted-ca-file: /ca",
+                "correct: peer-transport-security: {trusted-ca-file: '/ca'}"
+            ),
+            (
+                "peer-transport-security:\n  client-cert-auth: true\npeer-transport-security:\n"
+                    + "  auto-tls: true", "repeated later"
+            ),
+            ("client-transport-security: true", "wrong form"),
+            ("client-transport-security:\n  verify: true", "verify is unknown"),
+            ("client-crl-file: /l", "use flags or a KEY=VALUE file"),
+            ("name: a\npeer-transport-security:\n\tauto-tls: true", "indented with a tab"),
+        ])
+    func yaml(text: String, advice: String) { expectRefusal(file(text), advice) }
+
+    @Test("a map that only serves aliases is no setting")
+    func anchors() {
+        let text = "tls: &tls {trusted-ca-file: /ca}\npeer-transport-security: {<<: *tls}"
+        #expect(started(file(text))?.peerTLS.trustedCAFile == "/ca")
+    }
+
+    @Test("a YAML file must not drop a protection or the data directory of a flag or variable")
+    func besideYAML() {
+        let files = ["/c": "name: a", "/d": "data-dir: /yaml"]
+        expectRefusal(
+            load(["--config-file=/c"], ["ETCD_DATA_DIR": "/d"], files: files), "data-dir: '/d'")
+        expectRefusal(
+            load(["--config-file=/d", "--client-cert-auth"], files: files),
+            "{client-cert-auth: true}")
+        let replaced = load(["--config-file=/d"], ["ETCD_DATA_DIR": "/d"], files: files)
+        #expect(started(replaced)?.dataDirectory == "/yaml")
+    }
+
+    @Test(
+        "a directory with stray or unexpanded text is refused, unless it has the member's data",
+        arguments: [
+            ("/d ", "a blank"), (" /d", "a blank"), ("/d\r", "a carriage return"),
+            ("${DIR}", "nothing has expanded"), ("/d/$(hostname)", "nothing has expanded"),
+            ("$DIR/d", "nothing has expanded"), ("~/d", "nothing has expanded"),
+            ("/d/`hostname`", "nothing has expanded"), ("/d/%H", "nothing has expanded"),
+            ("{{ dir }}", "nothing has expanded"), ("/d # data", "a comment"),
+            ("\"/d\"", "the quotes"), ("/d\u{A0}", "no-break space"),
+        ], ["data-dir", "wal-dir", "name"])
+    func directories(mistake: (value: String, cause: String), name: String) {
+        let variable = Setting.variable(for: name)
+        for host in [ConfigHost(), withData] {
+            for outcome in [
+                load([], [variable: mistake.value], host: host),
+                load(["--\(name)=\(mistake.value)"], host: host),
+                file("\(variable)='\(mistake.value)'", host: host),
+            ] {
+                guard host.isInitialized("", "") else {
+                    expectRefusal(outcome, mistake.cause, "would start without data")
+                    continue
+                }
+                #expect(notices(outcome).contains { $0.message.contains(mistake.cause) })
+            }
+        }
+    }
+
+    @Test("a WAL in its own directory is no evidence for the data directory")
+    func separateWAL() {
+        var host = withData
+        host.exists = { $0 == "/d/member" }
+        expectRefusal(load(["--wal-dir=/w", "--data-dir=/d "], host: host), "--data-dir /d\n")
+    }
+
+    @Test("settings that have become one word or one line are refused")
+    func joined() {
+        expectRefusal(load(["--name n1"]), "contains a blank", "correct: --name=n1")
+        expectRefusal(load(["--name", "--client-cert-auth"]), "--client-cert-auth=true")
+        expectRefusal(
+            load(["--log-level=info --data-dir /d"]), "--log-level info\n", "--data-dir /d\n")
+        for text in ["ETCD_CORS=a \\\nETCD_AUTO_TLS=true", "ETCD_CORS=\"a\"ETCD_AUTO_TLS=true"] {
+            expectRefusal(file(text), "ETCD_CORS=\"a\"\n", "ETCD_AUTO_TLS=\"true\"\n")
+        }
+        expectRefusal(load(["--config=/e.yml"]), "correct: --config-file /e.yml")
+        expectRefusal(file("export ETCD_AUTO_TLS=true"), "correct: ETCD_AUTO_TLS=\"true\"")
+        expectRefusal(
+            file("[Service]\nEnvironment=\"ETCD_DATA_DIR=/d\""), "drop-in", "ETCD_DATA_DIR=\"/d\"")
+    }
+
+    @Test("the old name of the CA file is ambiguous where etcd 3.4 and later ignore it")
+    func oldCAFile() {
+        let old = secure.merging(["ETCD_CA_FILE": "/ca"]) { $1 }
+        expectRefusal(load([], old, host: withData), "ambiguous", "ETCD_TRUSTED_CA_FILE=/ca")
+        expectRefusal(
+            file(
+                "listen-peer-urls: https://127.0.0.1:1\n"
+                    + "peer-transport-security: {auto-tls: true, ca-file: /ca}"), "ambiguous")
+        for outcome in [
+            load(["--ca-file=/ca"], secure), load(["--client-cert-auth"], old),
+            load([], ["ETCD_CA_FILE": "/ca"]),
+        ] {
+            #expect(started(outcome)?.clientTLS.trustedCAFile == "/ca")
+        }
+    }
+}
+
+@Suite("The file of the service", .oneAtATime)
+struct ServiceFileTests {
+    /// Starts as the packaged unit does, with the variables that systemd has found in the file.
+    private func start(_ text: String?, passed: [String: String] = [:]) -> ConfigOutcome {
+        load(
+            [], passed.merging([Setting.serviceFileVariable: serviceFile]) { $1 },
+            files: text.map { [serviceFile: $0] } ?? [:])
+    }
+
+    @Test(
+        "lines that systemd drops or changes fail the check and the start",
+        arguments: [
+            ("backup-url=/b", "ETCD_BACKUP_URL=\"/b\""),
+            ("client-cert-auth=true", "ETCD_CLIENT_CERT_AUTH=\"true\""),
+            ("QUOTA_BACKEND_BYTES=9", "ETCD_QUOTA_BACKEND_BYTES=\"9\""),
+            ("root-password=hush", "ETCD_ROOT_PASSWORD=\"***\""),
+            ("\u{FEFF}ETCD_AUTO_TLS=true", "ETCD_AUTO_TLS=\"true\""),
+            ("# C:\\\nETCD_AUTO_TLS=true", "ETCD_AUTO_TLS=\"true\""),
+            ("ETCD_CORS=a,\\\r\nb\r\n", "ETCD_CORS=\"a,b\""),
+            ("ETCD_CORS='a\\b'", "ETCD_CORS=\"a\\\\b\""),
+            ("client-cert-auht=true", "ETCD_CLIENT_CERT_AUTH=\"true\""),
+        ])
+    func dropped(text: String, line: String) {
+        expectRefusal(start(text), "\(serviceFile):", "   correct: \(line)\n")
+        let checked = check(["--config-file", serviceFile], files: [serviceFile: text])
+        #expect(checked.code == 1 && checked.text.contains("   correct: \(line)\n"))
+    }
+
+    @Test("a line that this systemd has passed on is accepted, and messages name it")
+    func passed() {
+        let text = "# C:\\\nETCD_MAX_WALS=7\nAWS_CONFIG_FILE=/a"
+        let variables = ["ETCD_MAX_WALS": "7", "AWS_CONFIG_FILE": "/a"]
+        #expect(started(start(text, passed: variables))?.maxWALs == 7)
+        expectRefusal(
+            start("\nETCD_MAX_WALS=x", passed: ["ETCD_MAX_WALS": "x"]), "\(serviceFile):2")
+        // A drop-in may override the file, and the file may be closed to the service.
+        #expect(started(start("ETCD_MAX_WALS=9", passed: variables))?.maxWALs == 7)
+        #expect(started(start(nil, passed: variables))?.maxWALs == 7)
+    }
+
+    @Test("a file with variables is checked as an environment file anywhere")
+    func elsewhere() {
+        expectRefusal(file("ETCD_NAME=a\nbackup-url=/b"), "ETCD_BACKUP_URL=\"/b\"")
+        #expect(started(file("name = a\nmax-wals = 7"))?.maxWALs == 7)
+    }
+
+    @Test("the check follows ETCD_CONFIG_FILE, as the service does")
+    func nested() {
+        let files = ["/c": "ETCD_NAME=a\nETCD_CONFIG_FILE=/y", "/y": "name: b"]
+        #expect(started(load(["--config-file=/c"], files: files))?.name == "b")
+        expectRefusal(file("ETCD_CONFIG_FILE=/none"), "open /none")
+    }
+}
