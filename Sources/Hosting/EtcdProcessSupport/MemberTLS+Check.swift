@@ -15,9 +15,14 @@ extension MemberTLS {
     /// would reject is an error. Other rejections are warnings, because a peer may trust other CAs,
     /// or use another address.
     package static func peerProblem(of config: ServerConfig) -> ConfigProblem? {
-        problem(
+        guard config.proxy.mode == .off else { return nil }
+        // Such a member may never have a peer.
+        let isAlone =
+            config.initialCluster.allSatisfy { $0.name == config.name } && config.discovery == nil
+            && config.joining.endpoints.isEmpty && config.peerTLS.trustedCAFile.isEmpty
+        return problem(
             of: peerOptions(config.peerTLS, config), at: config.initialAdvertisePeerURLs,
-            setting: "peer-cert-file", severity: { $0.isCertain ? .error : .warning })
+            setting: "peer-cert-file", severity: { $0.isCertain && !isAlone ? .error : .warning })
     }
 
     /// Verifies the member's certificate as a client would. It is common that the trusted CA signs
@@ -36,7 +41,7 @@ extension MemberTLS {
     ) -> ConfigProblem? {
         let hosts = urls.filter { $0.scheme.isSecure && !$0.scheme.isUnix }.map(\.host)
         // Files that cannot be loaded are reported where they are loaded.
-        guard let rejections = try? OwnCertificates(options).rejections(at: hosts),
+        guard !hosts.isEmpty, let rejections = try? OwnCertificates(options).rejections(at: hosts),
             let rejection = rejections.first(where: \.isCertain) ?? rejections.first,
             let severity = severity(rejection)
         else { return nil }

@@ -35,8 +35,8 @@ package struct ReservedPorts: Sendable {
     private var own: [BoundSocket] = []
 
     /// Binds all addresses or none. Sockets of systemd replace the configured addresses of their
-    /// kind: `client`, `peer` or `metrics`. That is their name, or else the kind of the URL that has
-    /// their port, because systemd 219 passes no names.
+    /// kind: `client`, `peer` or `metrics`. That is their name, or else the kind of the URL that
+    /// has their port, because systemd 219 passes no names.
     ///
     /// - Parameter servesPeers: false for a proxy.
     package init(

@@ -63,7 +63,7 @@ enum SharedFiles {
         for step in steps(to: path).reversed() {
             guard let owner = status(of: step) else { continue }
             if owner.st_uid == geteuid() { return nil }
-            // The owner's number is left out, because the packaged service sees it as nobody.
+            // The owner's number is left out, because a user namespace shows it as nobody.
             return "\(step) belongs to another user and has the mode "
                 + "\(String(owner.st_mode & 0o7777, radix: 8)), but this process has the user ID "
                 + "\(geteuid()) and the group ID \(getegid())"

@@ -35,6 +35,9 @@ package struct StartInputs: Sendable {
             do {
                 try files.checkWriting(path, isDirectory: kind.hasSuffix("directory"))
             } catch {
+                // The startup creates the data directory before it opens the audit log.
+                let isCreated = (config.dataDirectory + "/").hasPrefix(parentPath(of: path) + "/")
+                if path == config.audit?.path, error.kind == .notFound, isCreated { continue }
                 throw BootstrapError("cannot access \(kind) \(path)", cause: error)
             }
         }

@@ -35,11 +35,11 @@ package struct PEMFile {
         for (number, line) in zip(1..., lines) {
             for part in line.split(separator: UInt8(ascii: "\r")) {
                 var rest = part.drop(while: Self.isBlank)
+                // Text has no such bytes, but DER and UTF-16 have.
+                if rest.prefix(while: { $0 != UInt8(ascii: "#") }).contains(where: { $0 < 9 }) {
+                    throw PEMError(binary: bytes, line: number)
+                }
                 while let first = rest.first, first != UInt8(ascii: "#") {
-                    // Text has no such bytes, but DER and UTF-16 have.
-                    if rest.contains(where: { $0 < UInt8(ascii: "\t") }) {
-                        throw PEMError(binary: bytes, line: number)
-                    }
                     rest = try take(rest, line: number).drop(while: Self.isBlank)
                 }
             }
@@ -63,7 +63,7 @@ package struct PEMFile {
             return rest
         }
         let base64 = text.prefix { $0 != UInt8(ascii: "-") && $0 != UInt8(ascii: "#") }
-        if text.prefix(while: { !Self.isBlank($0) }).contains(UInt8(ascii: ":")) {
+        if text.prefix(20).prefix(while: { !Self.isBlank($0) }).contains(UInt8(ascii: ":")) {
             // A header of RFC 1421.
             if text.starts(with: "DEK-Info:".utf8) { open?.isEncrypted = true }
             return []

@@ -76,8 +76,7 @@ enum DirectoryMeasurement {
         let outcome = ConfigLoader.load(
             arguments: [], environment: environment,
             readFile: { try PosixFileSystem().readToEnd($0) },
-            host: ConfigHost(
-                isInitialized: { _, _ in true }, sharesAuthority: SharedAuthority.exists))
+            host: ConfigHost(sharesAuthority: SharedAuthority.exists).forTool)
         switch outcome {
         case .run(let config, let notices): return (config, notices)
         case .failure(let message, _): throw ToolError(message.trimmingBlanks)

@@ -75,8 +75,7 @@ struct HealthcheckQuery: Sendable, Hashable {
         if rest.contains(where: isHelp) { return .help(HelpText.of(HealthcheckCommand.entry)) }
         let outcome = ConfigLoader.load(
             arguments: rest, environment: environment, readFile: readFile,
-            // Skips the checks of cluster settings, which apply only to a new member.
-            host: ConfigHost(isInitialized: { _, _ in true }))
+            host: ConfigHost().forTool)
         switch outcome {
         case .run(let config, _):
             query.useListener(of: config)

@@ -60,8 +60,10 @@ struct TargetMember: Sendable {
         for name in variables.keys {
             environment[name] = target.template.value(name, in: target.pod(0))
         }
+        var host = ConfigHost()
+        host.mayHaveData = true
         let outcome = ConfigLoader.load(
-            arguments: [], environment: environment, readFile: { _ in [] }, for: .check)
+            arguments: [], environment: environment, readFile: { _ in [] }, host: host, for: .check)
         if case .report(let text, let exitCode) = outcome, exitCode != 0 {
             throw Objection(.final, "the members would not start; \(text)")
         }

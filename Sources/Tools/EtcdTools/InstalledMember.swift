@@ -44,8 +44,9 @@ package struct InstalledMember {
                 file: file, service: service, environment: environment,
                 readFile: PosixFileSystem().readToEnd,
                 host: ConfigHost(
-                    defaultAddress: HostAddresses.ofDefaultRoute, isInitialized: { _, _ in true },
-                    container: isHost ? nil : MountedFiles()))
+                    defaultAddress: HostAddresses.ofDefaultRoute,
+                    container: isHost ? nil : MountedFiles()
+                ).forTool)
         }
         do {
             var file = given ?? environment["ETCD_CONFIG_FILE"]

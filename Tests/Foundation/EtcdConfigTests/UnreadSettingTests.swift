@@ -34,12 +34,13 @@ struct UnreadSettingTests {
             ),
             ("ETCD_CLIENT_CERT_AUHT", "true", "ETCD_CLIENT_CERT_AUTH=true"),
             ("ECTD_AUTO_TLS", "true", "ETCD_AUTO_TLS=true"),
+            ("ETCD_CLIENT_TRUSTED_CA_FILE", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
             ("ETCD_TRUSTED_CA", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
             ("ETCD_CRL_FILE", "/l", "ETCD_CLIENT_CRL_FILE=/l"),
             ("etcd_backup_url", "/b", "ETCD_BACKUP_URL=/b"),
             ("ETCD_AUDIT-LOG ", "/a", "ETCD_AUDIT_LOG=/a"),
             ("ETCD_OPTS", "--debug --client-cert-auth", "ETCD_CLIENT_CERT_AUTH=true"),
-            ("ETCD_ROOT_PASSWD", "hush", "ETCD_ROOT_PASSWORD=PASSWORD"),
+            ("ETCD_ROOT_PASSWD", "hush", "ETCD_ROOT_PASSWORD=***"),
             ("ETCD_KEY", "hush", "ETCD_KEY_FILE=VALUE"),
             ("ETCD_CONF_FILE", "/e.yml", "--config-file /e.yml"),
         ])
@@ -80,6 +81,26 @@ struct UnreadSettingTests {
         #expect(notices(load([], [variable: value])).contains { $0.setting == variable })
     }
 
+    @Test("no correction weakens the member, and no tool stops for an unknown variable")
+    func direction() {
+        let stale = [
+            "ETCD_CLIENT_CERT_AUTH": "true", "ETCD_CFG_CLIENT_CERT_AUTH": "false",
+            "ETCD_CFG_ENABLE_V2": "true", "ETCD_CFG_PEER_SKIP_CLIENT_SAN_VERIFICATION": "true",
+        ]
+        #expect(started(load([], stale))?.clientTLS.clientCertAuth == true)
+        #expect(started(load([], ["ETCD_CERT": "/c"], host: ConfigHost().forTool)) != nil)
+    }
+
+    @Test("a password that has become a part of another value is refused, and never shown")
+    func swallowedPassword() {
+        for name in ["NAME", "INITIAL_CLUSTER_TOKEN", "MAX_WALS"] {
+            for rest in ["ETCD_ROOT_PASSWORD=hush", " ETCD_DEBUG=true AWS_SECRET_ACCESS_KEY=hush"] {
+                let message = failure(file("ETCD_\(name)=1\(rest)")).message
+                #expect(!message.contains("hush"), "\(message)")
+            }
+        }
+    }
+
     @Test("a variable that repeats a setting, or is replaced by one, is harmless")
     func repeated() {
         let more = ["ETCD_CFG_CERT_FILE": "/other", "ETCD_OPTS": "--data-dir /d"]
@@ -111,6 +132,12 @@ struct UnreadSettingTests {
             (
                 "peer-transport-security:\n  client-cert-auth: true\npeer-transport-security:\n"
                     + "  auto-tls: true", "repeated later"
+            ),
+            ("data_dir: &d /d", "correct: data-dir: '/d'"),
+            ("name: a\n---\ndata-dir: /d\n]", "line 4"),
+            (
+                "peer-transport-security: &t {auto-tls: true}\nclient-transport-securty: *t",
+                "securty"
             ),
             ("client-transport-security: true", "wrong form"),
             ("client-transport-security:\n  verify: true", "verify is unknown"),
@@ -183,7 +210,8 @@ struct UnreadSettingTests {
         expectRefusal(load(["--config=/e.yml"]), "correct: --config-file /e.yml")
         expectRefusal(file("export ETCD_AUTO_TLS=true"), "correct: ETCD_AUTO_TLS=\"true\"")
         expectRefusal(
-            file("[Service]\nEnvironment=\"ETCD_DATA_DIR=/d\""), "drop-in", "ETCD_DATA_DIR=\"/d\"")
+            file("[Service]\nEnvironment=\"ETCD_DATA_DIR=/d\"\nEnvironment=A=b"), "drop-in",
+            "ETCD_DATA_DIR=\"/d\"")
     }
 
     @Test("the old name of the CA file is ambiguous where etcd 3.4 and later ignore it")
@@ -223,6 +251,8 @@ struct ServiceFileTests {
             ("# C:\\\nETCD_AUTO_TLS=true", "ETCD_AUTO_TLS=\"true\""),
             ("ETCD_CORS=a,\\\r\nb\r\n", "ETCD_CORS=\"a,b\""),
             ("ETCD_CORS='a\\b'", "ETCD_CORS=\"a\\\\b\""),
+            ("data-dir=/other", "if the service has run with this line, delete it"),
+            ("DAEMON_ARGS=--client-cert-auth", "ETCD_CLIENT_CERT_AUTH=\"true\""),
             ("client-cert-auht=true", "ETCD_CLIENT_CERT_AUTH=\"true\""),
         ])
     func dropped(text: String, line: String) {
@@ -254,5 +284,7 @@ struct ServiceFileTests {
         let files = ["/c": "ETCD_NAME=a\nETCD_CONFIG_FILE=/y", "/y": "name: b"]
         #expect(started(load(["--config-file=/c"], files: files))?.name == "b")
         expectRefusal(file("ETCD_CONFIG_FILE=/none"), "open /none")
+        let cycle = ["/a": "ETCD_CONFIG_FILE=/b", "/b": "ETCD_CONFIG_FILE=/a"]
+        expectRefusal(load([], ["ETCD_CONFIG_FILE": "/a"], files: cycle), "only the first file")
     }
 }

@@ -184,7 +184,8 @@ def test_watchdog_during_the_check_for_corruption(tmp_path, closing):
 def test_inherited_socket_of_a_tls_url_takes_no_plain_text(closing):
     member = closing(SecureMember("infra0", client_flags=["--auto-tls"]))
     helper = str(harness.ROOT / "Tests/IntegrationTests/support/activate.py")
-    member.wrapper = [sys.executable, helper, ",".join(f"client={url.split('//')[1]}" for url in (member.secure, member.client))]
+    sockets = [f"client={url.split('//')[1]}" for url in (member.secure, member.client)]
+    member.wrapper = [sys.executable, helper, ",".join(sockets)]
     member.start().wait_ready()
     assert curl(f"{member.secure}/version")[0] == 200
     assert curl(f"{member.secure.replace('https', 'http')}/version")[0] != 200
@@ -192,14 +193,15 @@ def test_inherited_socket_of_a_tls_url_takes_no_plain_text(closing):
 
 @only_ours
 def test_wildcard_includes_ipv4_with_bindv6only(closing):
-    if harness.run(["unshare", "--net", "sh", "-c", "ip link set lo up && echo 1 >/proc/sys/net/ipv6/bindv6only"]).returncode:
+    prepare = "ip link set lo up; echo 1 >/proc/sys/net/ipv6/bindv6only"
+    if harness.run(["unshare", "--net", "sh", "-ec", prepare]).returncode:
         pytest.skip("needs a network namespace with IPv6")
     member = closing(harness.Member("infra0"))
-    member.wrapper = ["unshare", "--net", "sh", "-ec",
-                      'ip link set lo up; echo 1 >/proc/sys/net/ipv6/bindv6only; exec "$@"', "sh"]
+    member.wrapper = ["unshare", "--net", "sh", "-ec", prepare + '; exec "$@"', "sh"]
     member.start(extra=["--listen-client-urls", member.client.replace("127.0.0.1", "0.0.0.0")])
     harness.eventually(lambda: "ready to serve client requests" in member.log(), harness.READY_SECONDS, "the startup")
-    assert harness.run(["nsenter", "-t", str(member.pid), "-n", "curl", "-sf", f"{member.client}/version"]).returncode == 0
+    fetched = harness.run(["nsenter", "-t", str(member.pid), "-n", "curl", "-sf", f"{member.client}/version"])
+    assert "etcdserver" in fetched.stdout
 
 
 @only_ours

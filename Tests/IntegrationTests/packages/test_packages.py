@@ -296,10 +296,11 @@ def test_lifecycle_of_a_package(root, deb, newer_deb):
 
 
 LINES = [
-    "ETCD_CORS=a,b", " ETCD_CORS = 'a, b' ", 'ETCD_CORS="a,\\\nb"', "ETCD_CORS=a,\\\nb", 'ETCD_CORS="a,\nb"', "ETCD_CORS=a\\b",
-    "ETCD_CORS='a\\b'", 'ETCD_CORS="a\\b\\$c\\\\"', "ETCD_CORS=\"a\" 'b' c", "ETCD_CORS=a # b", "ETCD_CORS=", "ETCD_CORS=\x1b",
+    "ETCD_CORS=a,b", " ETCD_CORS = 'a, b' ", 'ETCD_CORS="a,\\\nb"', "ETCD_CORS=a,\\\nb", 'ETCD_CORS="a,\nb"',
+    "ETCD_CORS=a\\b", "ETCD_CORS='a\\b'", 'ETCD_CORS="a\\b\\$c\\\\"', "ETCD_CORS=\"a\" 'b' c",
+    "ETCD_CORS=a # b", "ETCD_CORS=", "ETCD_CORS=\x1b", "OTHER=\udcc5\udce4",
     'ETCD_MAX_WALS="7"', "ETCD_NAME=成员", "ETCD_NAME=", "ETCD_AUTO_TLS=true", "ETCD_BACKUP_URL=/var/lib/etcd-swift/b",
-    "backup-url=/b", "QUOTA_BACKEND_BYTES=9", "etcd_debug=true", "export ETCD_DEBUG=true", "GOMAXPROCS=2", "OTHER=\udcc5\udce4",
+    "backup-url=/b", "QUOTA_BACKEND_BYTES=9", "etcd_debug=true", "export ETCD_DEBUG=true", "GOMAXPROCS=2",
     "[member]", "", "# a comment", "; a=\"", "# C:\\", "# \udcc5\udce4\udcd6\udcc3", "\ufeffETCD_PRE_VOTE=false"]
 
 
@@ -327,9 +328,9 @@ def test_service_runs_with_what_was_checked(closing, deb, cases):
     assert root.run("systemctl", "start", "etcd-swift").returncode == 1
     root.run("systemctl", "stop", "etcd-swift", check=True)
     # The check has the rights and the sandbox of the service, although root runs it.
-    root.run("sh", "-ec", "install -m 600 /dev/null /etc/secret; echo p >/etc/secret; install -d -o etcd-swift /srv/data",
-             check=True)
-    for line, cause in [("ETCD_ROOT_PASSWORD_FILE=/etc/secret", "Permission denied"), ("ETCD_DATA_DIR=/srv/data", "ReadWritePaths=")]:
+    root.run("sh", "-ec", "umask 077; echo p >/etc/secret; install -d -o etcd-swift /srv/data", check=True)
+    for line, cause in [("ETCD_ROOT_PASSWORD_FILE=/etc/secret", "Permission denied"),
+                        ("ETCD_DATA_DIR=/srv/data", "ReadWritePaths=")]:
         refused = check(line)
         assert refused.returncode == 1 and cause in refused.stdout, refused
     assert check("ETCD_AUDIT_LOG=/var/log/etcd-swift/audit").returncode == 0
@@ -338,7 +339,8 @@ def test_service_runs_with_what_was_checked(closing, deb, cases):
     unit = root.file("/lib/systemd/system/etcd-swift.service").read_text()
     root.file("/etc/systemd/system/printer.service").write_text(
         "[Service]\nType=oneshot\nStandardOutput=file:/run/printed\nExecStart=/usr/bin/etcd-swift config print\n"
-        + "".join(re.findall(r"(?m)^Environment(?:File)?=(?!ETCD_SWIFT_).*\n", unit)) + "[Unit]\nStartLimitIntervalSec=0\n")
+        + "".join(re.findall(r"(?m)^Environment(?:File)?=(?!ETCD_SWIFT_).*\n", unit))
+        + "[Unit]\nStartLimitIntervalSec=0\n")
     passed = 0
     for _ in range(cases):
         text = random.choice(["", "\ufeff"]) + "\n".join(random.choices(LINES, k=3)) + "\n"

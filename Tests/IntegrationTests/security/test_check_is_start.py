@@ -37,9 +37,9 @@ class Files:
 
     def __init__(self, directory):
         self.directory = directory
-        ca = self.ca = CA(directory, "ca")
+        ca = CA(directory, "ca")
         good, other = ca.leaf("good", **BOTH), ca.leaf("other", **BOTH)
-        self.pair = good
+        self.pair, self.nameless = good, ca.leaf("nameless")
         openssl("pkey", "-in", good.key, "-pubout", "-out", f"{directory}/good.pub")
         self.good = {"cert-file": good.cert, "key-file": good.key, "trusted-ca-file": ca.cert,
                      "crl-file": ca.revoke(der=False), "priv-key": good.key, "pub-key": f"{directory}/good.pub"}
@@ -63,7 +63,7 @@ def generated(files, member):
         content = pathlib.Path(files.good[re.sub("^(peer|client)-", "", slot)]).read_bytes()
         (place / slot).write_bytes(random.choice(HARMFUL if slot == broken else HARMLESS)(content))
         settings[slot] = random.choice([place / slot, *files.wrong]) if slot == broken else place / slot
-    settings["auth-token"] = f"jwt,sign-method=ES256,priv-key={settings.pop('priv-key')},pub-key={settings.pop('pub-key')}"
+    settings["auth-token"] = "jwt,sign-method=ES256" + "".join(f",{key}={settings.pop(key)}" for key in slots[-2:])
     for url in (member.client, member.peer):
         if random.random() < 0.8:
             settings = {key: str(value).replace(url, url.replace("http:", "https:")) for key, value in settings.items()}
@@ -74,11 +74,16 @@ def generated(files, member):
         for name in ("cert.pem", "key.pem"):
             (place / "generated/fixtures/peer" / name).write_text("damaged")
         settings |= random.choice([
-            {"audit-log": place / "missing/audit"}, {"audit-log": place}, {"log-outputs": f"stderr,{place}/missing/log"},
+            {"audit-log": place / "missing/audit"}, {"audit-log": place},
+            {"log-outputs": f"stderr,{place}/missing/log"},
             {"data-dir": place / "cert-file/data"}, {"data-dir": place / "both"}, {"wal-dir": place / "cert-file"},
-            {"data-dir": f"{place}/$(hostname)"}, {"cfg-client-cert-auth": "true"}, {"root-password-file": place / "none"},
+            {"data-dir": f"{place}/$(hostname)"}, {"cfg-client-cert-auth": "true"},
+            {"root-password-file": place / "none"},
+            {"peer-cert-file": files.nameless.cert, "peer-key-file": files.nameless.key},
+            {"peer-cert-file": files.nameless.cert, "peer-key-file": files.nameless.key, "peer-trusted-ca-file": ""},
             {"data-dir": place / "generated", "peer-cert-file": "", "peer-key-file": "", "peer-auto-tls": "true"},
-            {"audit-log": place / "audit", "wal-dir": place / "new/wal"}, {"join-user": "a", "join-password-file": "none"}])
+            {"audit-log": place / "data/audit", "wal-dir": place / "new/wal"},
+            {"join-user": "a", "join-password-file": "none"}])
     return {"ETCD_" + name.upper().replace("-", "_"): str(value) for name, value in settings.items()}
 
 
@@ -100,7 +105,8 @@ def test_check_passes_exactly_if_the_member_listens(files, cases):
             checked = harness.run([harness.OURS, "config", "check", *command], environment=member.environment)
             assert sorted(pathlib.Path(member.directory).rglob("*")) == before
             member.start(command=command)
-            harness.eventually(lambda: not member.alive() or "ready to serve client" in member.log(), 40, "a result", 0.01)
+            harness.eventually(lambda: not member.alive() or "ready to serve client" in member.log(), 40,
+                               "a result", 0.01)
             assert (checked.returncode == 0) == member.alive(), (variables, checked.stdout, member.log_tail())
             verdicts.append(checked.returncode)
         finally:
@@ -116,17 +122,20 @@ def test_other_formats_are_refused_with_their_cause(files, tmp_path):
     openssl("ec", "-in", key, "-aes128", "-passout", "pass:p", "-out", tmp_path / "traditional")
     for certificate, secret, cause in [
         (tmp_path / "der", key, "format DER"), (tmp_path / "p12", tmp_path / "p12", "format PKCS#12"),
-        (cert, tmp_path / "pkcs8", "an encrypted private key"), (cert, tmp_path / "traditional", "an encrypted private key"),
+        (cert, tmp_path / "pkcs8", "an encrypted private key"),
+        (cert, tmp_path / "traditional", "an encrypted private key"),
         (files.directory / "good.csr", key, "signing request"), (key, cert, "swapped"),
     ]:
-        checked = harness.run([harness.OURS, "config", "check", f"--peer-cert-file={certificate}", f"--peer-key-file={secret}"])
+        checked = harness.run([harness.OURS, "config", "check", f"--peer-cert-file={certificate}",
+                               f"--peer-key-file={secret}"])
         assert checked.returncode == 1 and cause in checked.stdout, checked
 
 
 def test_bundle_keeps_every_ca(tmp_path, closing):
     old, new = CA(tmp_path, "old"), CA(tmp_path, "new")
     clients = [old.leaf("a"), new.leaf("b")]
-    member = closing(SecureMember("infra0", client_flags=tls_flags(old, old.leaf("server", **BOTH)))).start().wait_ready()
+    flags = tls_flags(old, old.leaf("server", **BOTH))
+    member = closing(SecureMember("infra0", client_flags=flags)).start().wait_ready()
     first, second = (pathlib.Path(ca.cert).read_text() for ca in (old, new))
 
     def served_with(bundle):

@@ -35,6 +35,8 @@ extension UnreadSetting {
             }
             for name in names.map(letters) { table[name] = table[name] ?? setting.name }
         }
+        // The settings for clients have no prefix, unlike those for peers.
+        for name in ["auto-tls", "trusted-ca-file"] { table[letters("client" + name)] = name }
         return table
     }()
 

@@ -14,6 +14,7 @@ package struct ValueRepair {
     /// Whether `text` is no correction, because only the operator knows the value.
     private(set) var needsValue: Bool = false
 
+    static let otherSetting: String = "another setting"
     static let quotes = "the quotes"
 
     /// Repairs any value of a setting.
@@ -59,10 +60,17 @@ package struct ValueRepair {
 
     private mutating func removeSettings() {
         swallowed = Setting.mentioned(in: text)
-        guard let first = swallowed.first?.setting else { return }
-        let start = ["--\(first.name)", "ETCD_"].compactMap { text.firstRange(of: $0)?.lowerBound }
-        text = text[..<(start.min() ?? text.startIndex)].trimmingBlanks
-        extras.append("the setting \(first.name)")
+        let names = swallowed.map { "--\($0.setting.name)" }
+        let variable = text.ranges(of: "ETCD_").first { range in
+            text[range.upperBound...].prefix(80).first {
+                $0 != "_" && !$0.isUppercase && !$0.isNumber
+            } == "="
+        }
+        let starts =
+            names.prefix(1).compactMap { text.firstRange(of: $0) } + [variable].compactMap(\.self)
+        guard let start = starts.map(\.lowerBound).min() else { return }
+        text = text[..<start].trimmingBlanks
+        extras.append(Self.otherSetting)
         needsValue = text.isEmpty
     }
 

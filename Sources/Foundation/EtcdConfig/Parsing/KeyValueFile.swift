@@ -21,6 +21,8 @@ struct KeyValueFile {
         }
         var setting: (name: String, setting: Setting)? { Setting.with(variable: variable) }
         var isConfigFile: Bool { key == "ETCD_CONFIG_FILE" }
+        /// Whether this is a line of a unit or a drop-in of systemd.
+        var isOfUnit: Bool { ["Environment", "EnvironmentFile", "ExecStart"].contains(key) }
         var isRootPassword: Bool {
             [RootPasswordSource.variable, RootPasswordSource.fileVariable].contains(variable)
         }

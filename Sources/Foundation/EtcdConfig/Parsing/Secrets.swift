@@ -31,6 +31,14 @@ package enum Secrets {
         return (parts.prefix(1) + rests).joined(separator: mask)
     }
 
+    /// Returns a text with the value of each `…PASSWORD=` masked. Such an assignment can become a
+    /// part of another value, when two lines are joined.
+    static func hidingAssignments(in text: String) -> String {
+        guard text.contains("D=") || text.contains("d=") || text.contains("Y=") else { return text }
+        let assignment = #/(PASSWORD|password|SECRET_ACCESS_KEY)=(?!"?\*\*\*)[^\n]*/#
+        return text.replacing(assignment) { "\($0.1)=\(mask)" }
+    }
+
     /// - Parameter ends: whether a character ends a URL.
     private static func hidingUsers(_ text: String, ends: (Character) -> Bool) -> String {
         var parts = text.split(separator: "://", omittingEmptySubsequences: false).map(String.init)
@@ -71,7 +79,9 @@ extension Setting {
         // Users may write `name:password` here by mistake, as for etcdctl.
         case "join-user" where text.contains(":"): Secrets.mask
         case "backup-recipients": Secrets.hidingAgeKeys(in: text)
-        default: hasAddresses ? Secrets.hidden(inAddress: text) : Secrets.hidden(in: text)
+        default:
+            Secrets.hidingAssignments(
+                in: hasAddresses ? Secrets.hidden(inAddress: text) : Secrets.hidden(in: text))
         }
     }
 
@@ -113,6 +123,6 @@ extension Settings {
             let shown = setting.shown(value)
             if shown != value { message.replace(value, with: shown) }
         }
-        return Secrets.hidden(in: Secrets.hidingAgeKeys(in: message))
+        return Secrets.hidden(in: Secrets.hidingAgeKeys(in: Secrets.hidingAssignments(in: message)))
     }
 }

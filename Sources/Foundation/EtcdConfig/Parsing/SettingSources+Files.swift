@@ -7,7 +7,9 @@ extension SettingSources {
     /// Reads the settings of a configuration file.
     ///
     /// - Returns: true for a YAML file, which replaces all flags and variables.
-    mutating func readFile(_ path: String, contents: (String) throws -> [UInt8]) throws -> Bool {
+    mutating func readFile(
+        _ path: String, isNested: Bool = false, contents: (String) throws -> [UInt8]
+    ) throws -> Bool {
         let bytes = try contents(path)
         let text = String(file: bytes)
         defer { checkKeys(path, text) }
@@ -20,15 +22,16 @@ extension SettingSources {
         checkSyntax(of: file, path, bytes, isOfService: path == MemberSettings.packagedFile)
         // As under systemd, the variables of this file may name another file.
         let next = file.entries.first { $0.key == "ETCD_CONFIG_FILE" }?.value ?? ""
-        guard !next.isEmpty, next != path, passed.isEmpty else {
+        if next.isEmpty || next == path {
             readKeyValues(path, file)
             return false
         }
+        if isNested { throw ValueError("\(path): only the first file may have ETCD_CONFIG_FILE") }
         for entry in file.entries where environment[entry.key, default: ""].isEmpty {
             environment[entry.key] = entry.value
         }
         notePassed(file, path)
-        return try readFile(next, contents: contents)
+        return try readFile(next, isNested: true, contents: contents)
     }
 
     /// Checks the file whose variables systemd has passed to this process.
@@ -45,9 +48,8 @@ extension SettingSources {
                 if entry.key.uppercased().hasPrefix("ETCD_"), environment[entry.key] != nil {
                     continue
                 }
-                let cause = "\(path):\(entry.line): \(entry.key) is unknown"
-                unread += [UnreadSetting(key: entry.key, text: entry.value, cause: cause)]
-                    .compactMap(\.self)
+                guard !entry.isRootPassword, !entry.isOfUnit else { continue }
+                noteUnknown(entry.key, entry.value, at: .keyValueFile(path: path, line: entry.line))
             }
         } catch let error as FileError where error.kind == .notFound {
             return
@@ -77,32 +79,42 @@ extension SettingSources {
         let oldest = isOfService ? KeyValueFile(bytes, systemd: 219).values : file.values
         for entry in file.entries {
             let place = "\(path):\(entry.line): \(entry.key)"
-            let isSecret = entry.setting?.setting.hasPassword ?? entry.isRootPassword
+            let setting = entry.setting?.setting
+            // The tools ignore errors in the settings that they do not need.
+            let name = setting?.name ?? (entry.isConfigFile ? "config-file" : entry.variable)
+            let isSecret = setting?.hasPassword ?? (entry.variable == RootPasswordSource.variable)
+            let shown = isSecret ? Secrets.mask : setting?.shown(entry.value) ?? entry.value
+            var corrections = ["\(entry.variable)=\(KeyValueFile.quoted(shown))"]
+            if ["data-dir", "wal-dir", "name", "force-new-cluster"].contains(name) {
+                corrections = [
+                    "if the service has run with this line, delete it",
+                    "only for a service that is meant to change: \(corrections[0])",
+                ]
+            }
             if entry.value.unicodeScalars.contains("\u{FFFD}") || entry.key.contains("\u{FFFD}") {
-                problem("config-file", "\(place): \(Self.notUTF8)")
-            } else if let doubt = entry.doubt, isSecret {
-                problem(entry.variable, "\(place) \(doubt)")
-            } else if ["Environment", "EnvironmentFile", "ExecStart"].contains(entry.key) {
+                problem(name, "\(place): \(Self.notUTF8)")
+            } else if let doubt = entry.doubt, isSecret || entry.isRootPassword {
+                problem(name, "\(place) \(doubt)")
+            } else if entry.isOfUnit {
+                let assignments = String(file: bytes).split(whereSeparator: \.isNewline)
+                    .filter { $0.trimmingBlanks.hasPrefix(entry.key) }
                 problem(
                     "config-file",
                     "\(place) belongs into a unit or a drop-in of systemd; a configuration file "
                         + "has only lines such as ETCD_NAME=infra0",
-                    corrections: lines(in: entry.value))
-            } else if entry.setting != nil || entry.isRootPassword || entry.isConfigFile {
-                let shown = isSecret ? Secrets.mask : entry.setting?.setting.shown(entry.value)
-                let line = "\(entry.variable)=\(KeyValueFile.quoted(shown ?? entry.value))"
-                if hasVariables, entry.key != entry.variable, !entry.value.isEmpty {
-                    problem(
-                        "config-file",
-                        "\(place) is not the name of a variable, so a service would ignore it",
-                        corrections: [line])
-                } else if ![oldest[entry.key], environment[entry.key]].contains(entry.value) {
-                    problem(
-                        "config-file",
-                        "\(place) is lost or changed when systemd reads it, because of a byte "
-                            + "order mark before it, a control character, or a backslash in it or "
-                            + "at the end of the comment above", corrections: [line])
-                }
+                    corrections: lines(in: assignments.joined(separator: " ")))
+            } else if setting == nil, !entry.isRootPassword, !entry.isConfigFile {
+                continue
+            } else if hasVariables, entry.key != entry.variable, !entry.value.isEmpty {
+                problem(
+                    name, "\(place) is not the name of a variable, so a service would ignore it",
+                    corrections: corrections)
+            } else if ![oldest[entry.key], environment[entry.key]].contains(entry.value) {
+                problem(
+                    name,
+                    "\(place) is lost or changed when systemd reads it, because of a byte order "
+                        + "mark before it, a control character, or a backslash in it or at the end "
+                        + "of the comment above", corrections: corrections)
             }
         }
     }
@@ -146,21 +158,18 @@ extension SettingSources {
     private mutating func readKeyValues(_ path: String, _ file: KeyValueFile) {
         settings.preferredForm = .keyValueFile(path: path, line: 0)
         for entry in file.entries {
+            let origin = SettingOrigin.keyValueFile(path: path, line: entry.line)
             guard let (name, setting) = entry.setting else {
                 otherEntries[entry.variable] = entry.value
-                if !entry.isRootPassword, !entry.isConfigFile { reportUnknown(entry, path) }
+                if entry.isRootPassword || entry.isConfigFile || entry.isOfUnit { continue }
+                reportUnknown(entry.key, entry.value, at: origin)
                 continue
             }
             if entry.value.isEmpty || entry.doubt != nil && setting.hasPassword { continue }
-            let origin = SettingOrigin.keyValueFile(path: path, line: entry.line)
             take(entry.value, for: setting, key: entry.key, spelling: name, origin) {
                 () throws(ValueError) in try setting.read(entry.value)
             }
         }
-    }
-
-    private mutating func reportUnknown(_ entry: KeyValueFile.Entry, _ path: String) {
-        reportUnknown(entry.key, entry.value, at: .keyValueFile(path: path, line: entry.line))
     }
 
     private mutating func readYAML(_ path: String, _ bytes: [UInt8]) {

@@ -140,20 +140,29 @@ struct SettingSources {
 
     // MARK: Shared steps
 
-    /// Warns about an unknown variable or key, and notes the settings that it probably means. The
-    /// warning lacks the value, which may be a password.
-    mutating func reportUnknown(_ key: String, _ text: String, at origin: SettingOrigin) {
-        let cause = origin == .variable ? "\(key) is unknown" : "\(origin.text): \(key) is unknown"
+    /// Notes the settings that an unknown variable or key probably means, and returns that of its
+    /// name.
+    @discardableResult
+    mutating func noteUnknown(_ key: String, _ text: String, at origin: SettingOrigin)
+        -> UnreadSetting?
+    {
+        let cause = (origin == .variable ? "" : "\(origin.text): ") + "\(key) is unknown"
         let meant = UnreadSetting(key: key, text: text, cause: cause)
         if let meant {
             unread.append(meant)
         } else if key.lowercased().contains("transport-security"), !text.isEmpty {
-            problem("config-file", "\(cause), or has the wrong form; correct or delete it")
+            problem(key, "\(cause), or has the wrong form; correct or delete it")
         }
         // The units of other packages put such a variable on the command line.
         for (setting, text) in Setting.mentioned(in: text) where !key.hasSuffix("_AUTH_FLAGS") {
             noteIgnored(setting, text, "\(cause), and has --\(setting.name) in its value")
         }
+        return meant
+    }
+
+    /// Warns about an unknown variable or key, without its value, which may be a password.
+    mutating func reportUnknown(_ key: String, _ text: String, at origin: SettingOrigin) {
+        let meant = noteUnknown(key, text, at: origin)
         var hint = ""
         let old = key.dropFirst("ETCD_".count).lowercased().replacing("_", with: "-")
         if let successor = Setting.removedFlags[old], key.hasPrefix("ETCD_") {

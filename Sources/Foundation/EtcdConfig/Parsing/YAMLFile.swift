@@ -68,7 +68,6 @@ struct YAMLFile {
                 entries.append(Entry(key: key, text: Secrets.mask, line: line, defect: defect))
                 continue
             }
-            let isTemplate = isTemplate || value.isAnchored && !Setting.isKnown(yamlKey: key)
             switch value.content {
             case .mapping(let inner)
             where !inner.pairs.isEmpty && Setting.with(yamlKey: key) != nil:
@@ -77,7 +76,11 @@ struct YAMLFile {
                         key: key, text: "{...}", line: line, defect: "cannot be a map",
                         meant: key.lowercased() == "initial-cluster" ? value.members : nil))
             case .mapping(let inner):
-                try flatten(inner.pairs, below: key + ".", isTemplate: isTemplate)
+                // An unknown map with an anchor serves its aliases, unless its name is misspelt.
+                let servesAliases =
+                    value.isAnchored && !Setting.isKnown(yamlKey: key)
+                    && !["transport", "security"].contains(where: key.lowercased().contains)
+                try flatten(inner.pairs, below: key + ".", isTemplate: isTemplate || servesAliases)
             case .binary:
                 entries.append(
                     Entry(key: key, text: "!!binary", line: line, defect: "cannot be !!binary"))

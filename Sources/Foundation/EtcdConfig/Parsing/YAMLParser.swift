@@ -18,7 +18,7 @@ struct YAMLNode {
     let content: Content
     /// The depth of nesting below this node; 0 for a scalar.
     let height: Int
-    /// Whether aliases can refer to this node.
+    /// Whether this node has an anchor, which an alias of it has not.
     let isAnchored: Bool
 }
 
@@ -98,10 +98,11 @@ final class YAMLParser {
             warnings.append(
                 "line \(end.line): the first YAML document ends here; the rest is ignored")
         }
-        while following?.type == YAML_DOCUMENT_START_EVENT,
-            let other = try? node(try next(), depth: 0), (try? next()) != nil
-        {
-            if case .mapping(let mapping) = other.content { ignored += mapping.pairs }
+        while following?.type == YAML_DOCUMENT_START_EVENT {
+            if case .mapping(let other) = try node(try next(), depth: 0).content {
+                ignored += other.pairs
+            }
+            _ = try next()
             following = try? next()
         }
         return root
@@ -116,7 +117,7 @@ final class YAMLParser {
                 throw ValueError("line \(event.line): unknown anchor '\(event.text)' referenced")
             }
             try check(depth: depth + target.height, event)
-            return target
+            return YAMLNode(content: target.content, height: target.height, isAnchored: false)
         case YAML_SEQUENCE_START_EVENT:
             try check(depth: depth + 1, event)
             var items: [YAMLNode] = []

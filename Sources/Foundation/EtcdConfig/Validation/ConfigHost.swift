@@ -17,11 +17,23 @@ package struct ConfigHost {
     package var sharesAuthority: (_ issuers: String, _ trusted: String) -> Bool
     /// The files of the container; `nil` if the program does not run in our container image.
     package var container: (any ContainerFiles)?
+    /// Whether the member may have data that `isInitialized` cannot see.
+    package var mayHaveData: Bool = false
+    /// Whether a tool reads the settings, for which an unknown one is no reason to stop.
+    var isTool: Bool = false
     /// Returns whether a path exists.
     package var exists: (_ path: String) -> Bool = { _ in true }
     /// Returns what would keep a member with a valid configuration from starting. Only
     /// `config check` calls it, because a startup takes these steps itself.
     package var tryStart: (ServerConfig) -> [ConfigProblem] = { _ in [] }
+
+    /// This host as a tool sees it: no bootstrap setting and no unknown setting matters.
+    package var forTool: ConfigHost {
+        var host = self
+        host.isInitialized = { _, _ in true }
+        host.isTool = true
+        return host
+    }
 
     package init(
         defaultAddress: @escaping () -> String? = { nil },

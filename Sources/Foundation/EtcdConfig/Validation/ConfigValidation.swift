@@ -48,7 +48,9 @@ struct CheckedSettings {
         let protectionRules = ProtectionRules(settings: settings, findings: findings)
         let authRules = AuthRules(settings: settings, findings: findings)
 
-        UnreadRules(sources: sources, member: member, findings: findings).check()
+        if !host.isTool {
+            UnreadRules(sources: sources, member: member, findings: findings).check()
+        }
         sourceRules.check(invalidVariables: host.invalidVariables)
         gates = gateRules.check()
         LimitRules(settings: settings, findings: findings).check()

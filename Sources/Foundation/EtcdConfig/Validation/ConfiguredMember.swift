@@ -26,7 +26,9 @@ struct ConfiguredMember {
         dataDirectory = imageDirectory?.data ?? given
         walDirectory = imageDirectory?.log ?? settings.text("wal-dir")
         isInitialized = host.isInitialized(dataDirectory, walDirectory)
-        hasData = isInitialized && (walDirectory.isEmpty || host.exists("\(dataDirectory)/member"))
+        hasData =
+            host.mayHaveData
+            || isInitialized && (walDirectory.isEmpty || host.exists("\(dataDirectory)/member"))
         isProxy = settings.text("proxy") != ProxySettings.Mode.off.rawValue && !isInitialized
         listenURLs = settings.urls("listen-peer-urls") + settings.urls("listen-client-urls")
         self.host = host

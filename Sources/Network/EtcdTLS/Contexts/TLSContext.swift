@@ -26,9 +26,9 @@ package final class TLSContext: Sendable {
     private enum Revoked: Sendable {
         case noList
         case list(RevocationList)
-        /// The file of the revocation list has become invalid, so it is unknown which certificates are
-        /// revoked. As in etcd, new connections with a client certificate are rejected, and open
-        /// ones stay.
+        /// The file of the revocation list has become invalid, so it is unknown which certificates
+        /// are revoked. As in etcd, new connections with a client certificate are rejected, and
+        /// open ones stay.
         case unknown(TLSError)
 
         func rejection(of serials: [[UInt8]]) -> String? {

@@ -52,7 +52,7 @@ struct SourceRules {
             : member.hasData
                 ? "; the member's data is stored under this name, so move it when you correct the "
                     + "setting" : "; under this name, the member would start without data"
-        let isError = namesData ? !member.hasData : !repair.swallowed.isEmpty
+        let isError = namesData ? !member.hasData : repair.extras.contains(ValueRepair.otherSetting)
         findings.tolerating(if: !isError) {
             findings.error(
                 setting.name, "\(extras): \(setting.shown(text).debugDescription)\(consequence)",

@@ -76,7 +76,8 @@ struct TLSRules {
             "\(settings.line(older, path)) is ambiguous: with it, etcd 3.3 requires certificates "
                 + "of all \(side), but etcd 3.4 and later ignore it",
             corrections: [
-                "to require certificates, replace it with \(settings.line(newer, path, like: older))",
+                "to require certificates, replace it with "
+                    + settings.line(newer, path, like: older),
                 "to admit \(side) without one, delete it",
             ])
     }

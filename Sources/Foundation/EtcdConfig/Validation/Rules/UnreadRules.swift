@@ -7,7 +7,11 @@ struct UnreadRules {
     /// The settings outside the section Security that protect the member or its data.
     private static let protections: Set<String> = [
         "audit-log", "auth-token", "backup-archive-interval", "backup-recipients", "backup-url",
-        "console", "enable-v2",
+    ]
+    /// The settings of that section whose default is as safe as any other value.
+    private static let permissions: Set<String> = [
+        "client-skip-client-san-verification", "cors", "peer-skip-client-san-verification",
+        "self-signed-cert-validity", "tls-max-version",
     ]
     /// The settings that decide with which data a member without data starts.
     private static let origins: Set<String> = [
@@ -47,7 +51,7 @@ struct UnreadRules {
         }
     }
 
-    /// Returns what would happen without the setting, and its correct line; `nil` if it is harmless.
+    /// Returns what would happen without the setting, and its correct line; `nil` if nothing.
     private func loss(without unread: UnreadSetting) -> (risk: String, line: String)? {
         let text = unread.text.trimmingBlanks
         if text.isEmpty { return nil }
@@ -57,13 +61,15 @@ struct UnreadRules {
                 return ("start without that file", "--config-file \(isShown ? text : "PATH")")
             }
             guard unread.name == "root-password", sources.rootPassword == nil else { return nil }
-            return ("start without authentication", "\(RootPasswordSource.variable)=PASSWORD")
+            return (
+                "start without authentication", "\(RootPasswordSource.variable)=\(Secrets.mask)"
+            )
         }
         let value =
             (setting.kind == .bool ? YAMLFile.bool(text) : nil).map(SettingValue.flag)
             ?? (try? setting.read(text))
         // With another certificate, for example, the member is no less protected.
-        let yields = unread.yieldsToOthers || setting.isPath && setting.section == .security
+        let yields = unread.yieldsToOthers || setting.kind != .bool && setting.section == .security
         if value == settings.value(setting.name) || yields && settings.hasText(setting.name) {
             return nil
         }
@@ -81,9 +87,14 @@ struct UnreadRules {
             return member.isInitialized(in: "\(text).etcd") ? ("start on other data", line) : nil
         }
         let protects =
-            setting.section == .security && setting.name != "cors"
-            || Self.protections.contains(setting.name)
-            || setting.name.hasPrefix("listen-") && text.contains("s://")
+            switch setting.name {
+            case "console": text == "off"
+            case "enable-v2": value != .flag(true)
+            case _ where setting.name.hasPrefix("listen-"): text.contains("s://")
+            case _ where setting.section == .security:
+                value != .flag(false) && !Self.permissions.contains(setting.name)
+            default: Self.protections.contains(setting.name)
+            }
         return protects ? ("start without this protection", line) : nil
     }
 }
