@@ -66,6 +66,13 @@ package struct StartInputs: Sendable {
         return ThreadCheck.problem(starting: Processors.current.count + Processors.fixedThreads)
     }
 
+    private static func inputs(_ config: ServerConfig) -> [String] {
+        var read = MemberTLS.files(of: config)
+        if case .file(let path) = config.rootPassword { read.append(path) }
+        if case .signed(_, let open, let secret, _) = config.authTokens { read += [open, secret] }
+        return read
+    }
+
     private static func outputs(_ config: ServerConfig, isMember: Bool)
         -> [(path: String, kind: String)]
     {
@@ -97,6 +104,13 @@ extension StartInputs {
                 problems.append(ConfigProblem(severity, setting: "", message))
             }
         }
+        // systemd provides the files of LoadCredential= only while the service runs.
+        if service != nil,
+            let path = inputs(config).first(where: { $0.hasPrefix("/run/credentials/") })
+        {
+            let message = "no file was loaded, because only the service has \(path)"
+            return problems + [ConfigProblem(.warning, setting: "", message)]
+        }
         attempt(.error) { _ = try config.rootPassword.map(RootPassword.read) }
         attempt(.error) {
             if let problem = raiseLimits() { throw BootstrapError(description: problem) }
@@ -120,11 +134,8 @@ extension StartInputs {
     private static func obstacles(to config: ServerConfig, in service: ServiceUnit)
         -> [ConfigProblem]
     {
-        var read = MemberTLS.files(of: config)
-        if case .file(let path) = config.rootPassword { read.append(path) }
-        if case .signed(_, let open, let secret, _) = config.authTokens { read += [open, secret] }
         let written = outputs(config, isMember: config.proxy.mode == .off).map(\.path)
-        return (read + written).filter { !$0.isEmpty }.compactMap { path in
+        return (inputs(config) + written).filter { !$0.isEmpty }.compactMap { path in
             let forms = [service.resolve(path), PosixFileSystem().resolved(path)].compactMap(\.self)
             return service.obstacle(to: forms, writes: written.contains(path)).map {
                 let manual = "see service.md#store-the-data-or-backups-elsewhere"

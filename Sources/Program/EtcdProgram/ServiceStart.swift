@@ -22,13 +22,10 @@ struct ServiceStart {
         else { return nil }
         for service in InstalledService.all().services {
             guard var own = try? service.variables(readFile: files.readToEnd) else { continue }
-            if service.files.contains(where: { files.resolved($0) == file }) {
-                own[Setting.serviceFileVariable] = file
-            } else if own["ETCD_CONFIG_FILE"].flatMap({ files.resolved(service.resolve($0)) })
-                != file
-            {
-                continue
-            }
+            let named =
+                service.files + [own["ETCD_CONFIG_FILE"].map(service.resolve)].compactMap(\.self)
+            guard named.contains(where: { files.resolved($0) == file }) else { continue }
+            own[Setting.serviceFileVariable] = service.files.joined(separator: "\n")
             self.service = service
             self.flags = others
             self.environment = own.merging(environment.filter { $0.key != "ETCD_CONFIG_FILE" }) {

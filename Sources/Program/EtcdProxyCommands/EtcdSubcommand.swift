@@ -46,6 +46,18 @@ struct EtcdSubcommand: Sendable {
             guard let invocation = try path.parse(rest), path.command.subcommands.isEmpty else {
                 return .help(path.describedUsage)
             }
+            // After an empty variable or in a list of a compose file, one flag can take another.
+            for flag in path.command.flags {
+                let parts = invocation.values(flag.name).flatMap { $0.split(separator: " ") }
+                let names = parts.filter { $0.hasPrefix("--") }.map {
+                    $0.dropFirst(2).prefix { $0 != "=" }
+                }
+                guard let other = path.command.flags.first(where: { names.contains($0.name[...]) })
+                else { continue }
+                throw ValueError(
+                    "--\(other.name) is part of the value of --\(flag.name); give each flag its "
+                        + "own argument and value")
+            }
             return .start(try options(invocation))
         } catch {
             return .failure("Error: \(error)\nRun '\(path.text) --help' for usage.\n")

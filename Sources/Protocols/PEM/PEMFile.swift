@@ -75,6 +75,9 @@ package struct PEMFile {
 
     /// Throws if a text between the blocks is what remains of a block with a damaged marker.
     private static func check(comment text: Text, line: Int) throws(PEMError) {
+        if text.starts(with: "LS0tLS1CRUdJT".utf8) {
+            throw PEMError("line \(line) begins a PEM file in base64; decode it with base64 -d")
+        }
         // In base64, each certificate and revocation list begins with these letters.
         let isBase64 =
             text.starts(with: "MI".utf8) && text.prefix(while: { !isBlank($0) }).count > 31

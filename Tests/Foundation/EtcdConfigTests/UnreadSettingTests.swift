@@ -35,6 +35,10 @@ struct UnreadSettingTests {
             ("ETCD_CLIENT_CERT_AUHT", "true", "ETCD_CLIENT_CERT_AUTH=true"),
             ("ECTD_AUTO_TLS", "true", "ETCD_AUTO_TLS=true"),
             ("ETCD_CLIENT_TRUSTED_CA_FILE", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
+            ("ETCD_SWIFT_TRUSTED_CA_FILE", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
+            ("export ETCD_AUTO_TLS", "true", "ETCD_AUTO_TLS=true"),
+            (" ETCD_AUTO_TLS", "true", "ETCD_AUTO_TLS=true"),
+            ("ETCD_CLIENT_CA_FILE", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
             ("ETCD_TRUSTED_CA", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
             ("ETCD_CRL_FILE", "/l", "ETCD_CLIENT_CRL_FILE=/l"),
             ("etcd_backup_url", "/b", "ETCD_BACKUP_URL=/b"),
@@ -74,6 +78,8 @@ struct UnreadSettingTests {
             ("ETCD_PEER_PORT_2380_TCP_ADDR", "10.0.0.1"),
             ("ETCD_CFG_LOG_LEVEL", "debug"), ("ETCD_CFG_CLIENT_CERT_AUTH", "false"),
             ("ETCD_START_FROM_SNAPSHOT", "no"), ("ETCD_ON_K8S", "yes"), ("ETCD_VER", "v3.5.0"),
+            ("ETCD_PEER_URLS", "http://a:1"), ("ETCD_INITIAL_CLUSTER_SIZE", "3"),
+            ("ETCD_CLIENT_CERT", "/c"), ("ETCD_1_DATA_DIR", "/d"),
             ("ETCD_ENDPOINTS", "https://a:1"), ("ETCD_CACERT", "/ca"), ("ETCD_DATA", "/host/etcd"),
             ("ETCD_EXTRA_AUTH_FLAGS", "--cert-file /c"), ("ETCD_CLUSTER_DOMAIN", "a.local"),
         ])
@@ -99,6 +105,28 @@ struct UnreadSettingTests {
                 #expect(!message.contains("hush"), "\(message)")
             }
         }
+    }
+
+    @Test("a key that is given in place of its path is refused, and never shown")
+    func inlineKey() {
+        for key in ["-----BEGIN PRIVATE KEY-----\nhush\n", "LS0tLS1CRUdJThush"] {
+            for variables in [["ETCD_KEY_FILE": key], ["ETCD_PEER_KEY_FILE": key]] {
+                let message = failure(load([], secure.merging(variables) { $1 })).message
+                #expect(
+                    message.contains("give its path") && !message.contains("hush"), "\(message)")
+                #expect(!printed([], variables).contains("hush"))
+            }
+        }
+    }
+
+    @Test("a list of members that is wrapped, or restored, never gives a cluster of one")
+    func members() {
+        let list = "default=http://localhost:2380,b=http://127.0.0.1:1"
+        let wrapped = list.replacing(",", with: ",\n  ")
+        expectRefusal(file("ETCD_INITIAL_CLUSTER=\(wrapped)"), "/c:2", "on the one line")
+        expectRefusal(
+            load([], ["ETCD_INITIAL_CLUSTER": list, "ETCD_START_FROM_SNAPSHOT": "yes"]),
+            "--data-dir default.etcd --initial-cluster \(list)\n")
     }
 
     @Test("a variable that repeats a setting, or is replaced by one, is harmless")
@@ -133,6 +161,8 @@ struct UnreadSettingTests {
                 "peer-transport-security:\n  client-cert-auth: true\npeer-transport-security:\n"
                     + "  auto-tls: true", "repeated later"
             ),
+            ("initial-cluster:\nb: http://b:1", "looks like a member"),
+            ("apiVersion: v1\nkind: Pod", "manifest"),
             ("data_dir: &d /d", "correct: data-dir: '/d'"),
             ("name: a\n---\ndata-dir: /d\n]", "line 4"),
             (
@@ -171,6 +201,8 @@ struct UnreadSettingTests {
             ("${DIR}", "nothing has expanded"), ("/d/$(hostname)", "nothing has expanded"),
             ("$DIR/d", "nothing has expanded"), ("~/d", "nothing has expanded"),
             ("/d/`hostname`", "nothing has expanded"), ("/d/%H", "nothing has expanded"),
+            ("/d;", "punctuation"), ("=/d", "punctuation"), ("/d \\", "punctuation"),
+            ("<DIR>", "nothing has expanded"), ("%DIR%", "nothing has expanded"),
             ("{{ dir }}", "nothing has expanded"), ("/d # data", "a comment"),
             ("\"/d\"", "the quotes"), ("/d\u{A0}", "no-break space"),
         ], ["data-dir", "wal-dir", "name"])
@@ -253,6 +285,8 @@ struct ServiceFileTests {
             ("ETCD_CORS='a\\b'", "ETCD_CORS=\"a\\\\b\""),
             ("data-dir=/other", "if the service has run with this line, delete it"),
             ("DAEMON_ARGS=--client-cert-auth", "ETCD_CLIENT_CERT_AUTH=\"true\""),
+            ("\u{A0}ETCD_AUTO_TLS=true", "ETCD_AUTO_TLS=\"true\""),
+            ("\u{FEFF}# a=\"\nETCD_AUTO_TLS=true", "ETCD_AUTO_TLS=\"true\""),
             ("client-cert-auht=true", "ETCD_CLIENT_CERT_AUTH=\"true\""),
         ])
     func dropped(text: String, line: String) {
@@ -268,6 +302,9 @@ struct ServiceFileTests {
         #expect(started(start(text, passed: variables))?.maxWALs == 7)
         expectRefusal(
             start("\nETCD_MAX_WALS=x", passed: ["ETCD_MAX_WALS": "x"]), "\(serviceFile):2")
+        let helper = load(
+            ["--name=a"], [Setting.serviceFileVariable: "/e"], files: ["/e": "NAME=a\n\u{A0}# b"])
+        #expect(started(helper)?.name == "a")
         // A drop-in may override the file, and the file may be closed to the service.
         #expect(started(start("ETCD_MAX_WALS=9", passed: variables))?.maxWALs == 7)
         #expect(started(start(nil, passed: variables))?.maxWALs == 7)

@@ -301,7 +301,8 @@ LINES = [
     "ETCD_CORS=a # b", "ETCD_CORS=", "ETCD_CORS=\x1b", "OTHER=\udcc5\udce4",
     'ETCD_MAX_WALS="7"', "ETCD_NAME=成员", "ETCD_NAME=", "ETCD_AUTO_TLS=true", "ETCD_BACKUP_URL=/var/lib/etcd-swift/b",
     "backup-url=/b", "QUOTA_BACKEND_BYTES=9", "etcd_debug=true", "export ETCD_DEBUG=true", "GOMAXPROCS=2",
-    "[member]", "", "# a comment", "; a=\"", "# C:\\", "# \udcc5\udce4\udcd6\udcc3", "\ufeffETCD_PRE_VOTE=false"]
+    "[member]", "", "# a comment", "; a=\"", "# C:\\", "# \udcc5\udce4\udcd6\udcc3", "\ufeffETCD_PRE_VOTE=false",
+    "\u00a0ETCD_MAX_WALS=8", "ETCD_MAX_WALS\u3000=9"]
 
 
 @pytest.mark.parametrize("cases", [25, 400])
@@ -334,6 +335,12 @@ def test_service_runs_with_what_was_checked(closing, deb, cases):
         refused = check(line)
         assert refused.returncode == 1 and cause in refused.stdout, refused
     assert check("ETCD_AUDIT_LOG=/var/log/etcd-swift/audit").returncode == 0
+    # The check reads the files of drop-ins, too.
+    root.run("sh", "-ec", "cd /etc/systemd/system; mkdir etcd-swift.service.d; echo auto-tls=true >/etc/more; "
+             "printf '[Service]\\nEnvironmentFile=-/etc/more' >etcd-swift.service.d/more.conf; systemctl daemon-reload",
+             check=True)
+    assert "/etc/more:1" in check("").stdout
+    root.file("/etc/more").unlink()
 
     # This unit prints the settings that it gets from systemd's parser.
     unit = root.file("/lib/systemd/system/etcd-swift.service").read_text()

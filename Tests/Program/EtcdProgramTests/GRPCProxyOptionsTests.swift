@@ -13,6 +13,16 @@ private func parse(_ words: String...) -> GRPCProxyOptions.Outcome {
 
 @Suite("gRPC proxy command line", .oneAtATime)
 struct GRPCProxyOptionsTests {
+    @Test("a flag that has become a part of another's value is refused")
+    func swallowed() {
+        for outcome in [
+            parse("--data-dir", "--trusted-ca-file=ca"),
+            parse("--namespace=a --trusted-ca-file ca"),
+        ] {
+            #expect("\(outcome)".contains("--trusted-ca-file is part of the value"))
+        }
+    }
+
     @Test("the proxy's flags and the settings of a member can be mixed")
     func flags() throws {
         let outcome = parse(

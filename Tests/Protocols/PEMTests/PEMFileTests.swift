@@ -131,6 +131,7 @@ struct PEMFileTests {
             (failure(good.replacing("\n", with: "\\n")), "backslashes"),
             (failure(good.replacing("END CERT", with: "END X509 CERT")), "another label"),
             (failure(good + block("CERTIFICATE REQUEST")), "a certificate signing request"),
+            (failure("LS0tLS1CRUdJTiBD\n" + good), "base64 -d"),
             (failure(good + block("PKCS7")), "a block PKCS7"),
             (failure(block("EC PARAMETERS") + block("EC PRIVATE KEY")), "swapped"),
             (failure(good, .privateKey), "a certificate in place of a private key"),

@@ -13,48 +13,59 @@ struct UnreadSetting {
     var isGuessed: Bool = false
     /// Whether any other value of the setting is meant to take its place.
     var yieldsToOthers: Bool = false
+    /// What to do, if `text` is not the whole value.
+    var advice: String?
 }
 
 extension UnreadSetting {
     /// The variables of other programs and libraries begin with one of these words.
     private static let foreign: Set<Substring> = ["AWS", "ETCDCTL", "SSL"]
 
-    /// The settings by the letters of their names, and of other spellings that people use.
+    /// The settings by the letters of their names and YAML keys.
     private static let spellings: [String: String] = {
         var table = [
-            "configfile": "config-file", "conffile": "config-file", "config": "config-file",
-            "rootpassword": "root-password", "rootpasswordfile": "root-password",
-            "rootpass": "root-password", "crlfile": "client-crl-file",
-            "cafile": "trusted-ca-file", "peercafile": "peer-trusted-ca-file",
+            "configfile": "config-file", "rootpassword": "root-password",
+            "rootpasswordfile": "root-password", "cafile": "trusted-ca-file",
+            "peercafile": "peer-trusted-ca-file",
         ]
         for setting in Setting.all {
-            var names = [setting.name, setting.yamlKey ?? setting.name] + setting.aliases
-            if setting.name.hasSuffix("-file"), !["ca-file", "peer-ca-file"].contains(setting.name)
-            {
-                names.append(String(setting.name.dropLast("-file".count)))
-            }
+            let names = [setting.name, setting.yamlKey ?? setting.name] + setting.aliases
             for name in names.map(letters) { table[name] = table[name] ?? setting.name }
         }
-        // The settings for clients have no prefix, unlike those for peers.
-        for name in ["auto-tls", "trusted-ca-file"] { table[letters("client" + name)] = name }
         return table
     }()
+
+    /// Other names that people give to settings. Scripts have them, too, so they yield to the real
+    /// ones.
+    private static let synonyms: [String: String] = Dictionary(
+        uniqueKeysWithValues: [
+            "config-file": "config conffile", "root-password": "rootpass",
+            "cert-file": "cert servercertfile tlscertfile",
+            "key-file": "key serverkeyfile tlskeyfile",
+            "trusted-ca-file":
+                "trustedca trustedcacert trustedcapath clientcafile clienttrustedcafile",
+            "auto-tls": "clientautotls", "client-crl-file": "crlfile clientcrl",
+            "peer-cert-file": "peercert", "peer-key-file": "peerkey", "peer-crl-file": "peercrl",
+            "peer-trusted-ca-file": "peerca peercacert peertrustedca", "discovery": "discoveryurl",
+            "data-dir": "datadirectory datapath", "wal-dir": "waldirectory walpath",
+            "initial-cluster-state": "clusterstate",
+        ].flatMap { name, others in others.split(separator: " ").map { (String($0), name) } })
 
     /// Removes all that distinguishes `ETCD_CFG_DATA_DIR` or `ECTD_DATADIR` from `data-dir`.
     private static func letters(_ key: String) -> String {
         let plain = (CopiedText(key)?.corrected ?? key).lowercased()
-        var words = plain.split { !$0.isLetter && !$0.isNumber }[...]
-        if let first = words.first, first.count < 6, editDistance(String(first), "etcd") < 2 {
-            words.removeFirst()
-        }
-        return String(words.joined().trimmingPrefix("etcd").trimmingPrefix("cfg"))
+        return plain.split { !$0.isLetter && !$0.isNumber }.drop { word in
+            ["export", "cfg", "swift"].contains(word)
+                || word.count < 6 && editDistance(String(word), "etcd") < 2
+        }.joined().replacing(#/^etcd/#, with: "")
     }
 
     /// Returns the setting that an unknown variable or key probably means; `nil` if there is none.
     init?(key: String, text: String, cause: String) {
-        // Kubernetes and Docker's links define variables with these words for each service.
+        // Kubernetes and Docker's links define variables with these words for each service, and
+        // scripts number those of several members.
         let words = key.split(separator: "_")
-        guard !words.contains("PORT"), !words.contains("SERVICE"),
+        guard !words.contains(where: { $0 == "PORT" || $0 == "SERVICE" || Int($0) != nil }),
             !Self.foreign.contains(words.first ?? "")
         else { return nil }
         let whole = Self.letters(key)
@@ -63,19 +74,45 @@ extension UnreadSetting {
         // With wrong indentation, only the end of a YAML path names the setting.
         let path = key.split(separator: ".")
         let ends = path.indices.suffix(2).map { Self.letters(path[$0...].joined(separator: ".")) }
-        let spellings = Self.spellings
+        let exact = Self.spellings[whole] ?? Self.spellings[flag]
+        let synonym = exact == nil ? Self.synonyms[flag] : nil
+        let misspelt = {
+            similar(to: whole, among: Array(Self.spellings.keys)).sorted()
+                .compactMap { Self.spellings[$0] }
+                .first { Setting.named($0)?.couldHave(text.withoutQuotes.trimmingBlanks) ?? true }
+        }
         guard
-            let spelling = [whole, flag].first(where: spellings.keys.contains)
-                ?? similar(to: whole, among: Array(spellings.keys)).min()
-                ?? ends.first(where: spellings.keys.contains), let name = spellings[spelling]
+            let name = exact ?? synonym ?? misspelt()
+                ?? ends.compactMap({ Self.spellings[$0] }).first
         else { return nil }
         self.init(
-            name: name, text: text, cause: cause,
-            isGuessed: !([flag] + ends).contains(Self.letters(name)))
+            name: name, text: key.hasPrefix("\"") ? text.withoutQuotes : text, cause: cause,
+            isGuessed: !([flag] + ends).contains(Self.letters(name)), yieldsToOthers: synonym != nil
+        )
+    }
+
+    /// Returns the rest of `initial-cluster`, if a key of a file looks like the name of a member
+    /// whose entry has slipped onto a line of its own.
+    init?(member key: String, text: String, cause: String) {
+        let first = text.withoutQuotes.prefix { $0 != "," }.trimmingBlanks
+        let isOther = ["_", ".", "url", "endpoint", "proxy"].contains(
+            where: key.lowercased().contains)
+        guard !isOther, (try? ConfigURL(first)) != nil else { return nil }
+        self.init(
+            name: "initial-cluster", text: "\(key)=\(text)",
+            cause: cause + ", and looks like a member",
+            advice: "write all members as NAME=URL,NAME=URL on the one line of initial-cluster")
     }
 }
 
 extension Setting {
+    /// Returns whether a text is a plausible value of this setting.
+    fileprivate func couldHave(_ text: String) -> Bool {
+        isPath
+            ? !text.contains("://")
+            : (try? read(text)) != nil || YAMLFile.bool(text) != nil || text.isEmpty
+    }
+
     /// Returns the settings that stand as `--flag VALUE` or `ETCD_NAME=VALUE` within a text.
     static func mentioned(in text: String) -> [(setting: Setting, text: String)] {
         let words = text.withoutQuotes.split(whereSeparator: \.isWhitespace)

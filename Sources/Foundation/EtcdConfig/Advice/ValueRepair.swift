@@ -32,7 +32,8 @@ package struct ValueRepair {
             }
         }
         if !setting.hasPassword { removeSettings() }
-        if isPath || setting.name == "backup-url" { checkPath() }
+        // In a URL, % begins an escape.
+        if isPath || setting.name == "backup-url" && !text.contains("%") { checkPath() }
         let bare = Self.withoutQuotes(text, keepsInnerOnes: setting.kind == .string && !isPath)
         if bare != text, given.withoutQuotes != given { extras.append(Self.quotes) }
         text = bare
@@ -81,11 +82,16 @@ package struct ValueRepair {
             extras.append(hasBreak ? "a carriage return or line break" : "a blank")
             text = text.trimmingBlanks
         }
+        let core = text.drop { $0 == "=" }.reversed().drop(while: ",;\\ ".contains).reversed()
+        if core.count < text.count {
+            extras.append("stray punctuation")
+            text = String(core)
+        }
         let bytes = Array(text.withoutQuotes.utf8)
         let hasPlaceholder = zip(bytes, bytes.dropFirst()).contains { first, next in
-            first == UInt8(ascii: "$") || first == UInt8(ascii: "`")
+            "$`<".utf8.contains(first)
                 || [first, next] == Array("{{".utf8)
-                || first == UInt8(ascii: "%") && "HhiLlmNnpSTt".utf8.contains(next)
+                || first == UInt8(ascii: "%") && Unicode.Scalar(next).properties.isAlphabetic
         }
         guard hasPlaceholder || bytes.first == UInt8(ascii: "~") else { return }
         extras.append("a variable, a command or a ~ that nothing has expanded")

@@ -59,12 +59,18 @@ struct KeyValueFile {
                 continue
             }
             let head = taken { $0 == UInt8(ascii: "=") || KeyValueFile.isLineEnd($0) }
-            let key = String(decoding: [first] + head, as: UTF8.self).trimmingBlanks
-            // systemd ignores lines without `=` and keys that are not valid variable names.
-            guard rest.first == UInt8(ascii: "="), !key.contains(where: \.isWhitespace) else {
+            // A no-break space or the like stays a part of the key, as for systemd.
+            let length = head.count - head.reversed().prefix(while: Self.isBlank).count
+            let key = String(decoding: [first] + head.prefix(length), as: UTF8.self)
+            // systemd ignores lines without `=`. It reads the value of any key, and drops it later.
+            guard rest.first == UInt8(ascii: "="),
+                systemd != nil || !key.contains(where: \.isWhitespace)
+            else {
                 let tail = taken { KeyValueFile.isLineEnd($0) }
                 let shown = key + String(decoding: tail, as: UTF8.self)
-                if !shown.hasPrefix("[") || !shown.hasSuffix("]") {
+                let bare = shown.trimmingBlanks
+                let isHeading = bare.hasPrefix("[") && bare.hasSuffix("]")
+                if !isHeading, !"#;".contains(bare.first ?? "#") {
                     let reason = "expected KEY=VALUE, found: \(Self.hidden(line: shown))"
                     errors.append((start, reason, shown))
                 }
@@ -87,7 +93,7 @@ struct KeyValueFile {
                     position..<min(position + 1, entries.count),
                     with: [Entry(key: key, value: value, line: start, doubt: doubt)]
                 )
-            } else {
+            } else if systemd == nil {
                 // Parse the following lines anyway, to report their errors.
                 (rest, line) = after
                 let shown = String(decoding: taken { KeyValueFile.isLineEnd($0) }, as: UTF8.self)

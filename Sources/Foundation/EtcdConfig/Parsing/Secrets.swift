@@ -39,6 +39,11 @@ package enum Secrets {
         return text.replacing(assignment) { "\($0.1)=\(mask)" }
     }
 
+    /// Returns whether a text has the content of a PEM file, as it is or in base64.
+    static func isPEM(_ text: String) -> Bool {
+        ["-----BEGIN ", "LS0tLS1CRUdJT"].contains(where: text.contains)
+    }
+
     /// - Parameter ends: whether a character ends a URL.
     private static func hidingUsers(_ text: String, ends: (Character) -> Bool) -> String {
         var parts = text.split(separator: "://", omittingEmptySubsequences: false).map(String.init)
@@ -75,7 +80,7 @@ extension Setting {
     /// Returns a value of this setting with its secrets masked.
     func shown(_ text: String) -> String {
         switch name {
-        case _ where hasPassword: Secrets.mask
+        case _ where hasPassword || Secrets.isPEM(text): Secrets.mask
         // Users may write `name:password` here by mistake, as for etcdctl.
         case "join-user" where text.contains(":"): Secrets.mask
         case "backup-recipients": Secrets.hidingAgeKeys(in: text)
@@ -118,7 +123,8 @@ extension Settings {
     /// Masks the secrets of these settings wherever `message` quotes them, and returns the result.
     func hidingSecrets(in message: String) -> String {
         var message = message
-        for setting in Setting.all where setting.hasAddresses && isSet(setting.name) {
+        for setting in Setting.all
+        where (setting.hasAddresses || setting.isPath) && isSet(setting.name) {
             let value = text(setting.name)
             let shown = setting.shown(value)
             if shown != value { message.replace(value, with: shown) }

@@ -73,10 +73,13 @@ extension SettingSources {
         of file: KeyValueFile, _ path: String, _ bytes: [UInt8], isOfService: Bool
     ) {
         for (line, reason, text) in file.errors {
-            problem("config-file", "\(path):\(line): \(reason)", corrections: lines(in: text))
+            problem(
+                "config-file", "\(path):\(line): \(reason)",
+                corrections: lines(in: text.replacing(": ", with: "=", maxReplacements: 1)))
         }
         let hasVariables = isOfService || file.entries.contains { $0.key.hasPrefix("ETCD_") }
-        let oldest = isOfService ? KeyValueFile(bytes, systemd: 219).values : file.values
+        let values = file.values
+        let oldest = isOfService ? KeyValueFile(bytes, systemd: 219).values : values
         for entry in file.entries {
             let place = "\(path):\(entry.line): \(entry.key)"
             let setting = entry.setting?.setting
@@ -106,6 +109,10 @@ extension SettingSources {
             } else if setting == nil, !entry.isRootPassword, !entry.isConfigFile {
                 continue
             } else if hasVariables, entry.key != entry.variable, !entry.value.isEmpty {
+                // The unit may use such a variable in its command.
+                let flag = arguments.flags.last { $0.flag.name == name }?.value
+                let given = flag ?? environment[entry.variable] ?? values[entry.variable]
+                if given == entry.value { continue }
                 problem(
                     name, "\(place) is not the name of a variable, so a service would ignore it",
                     corrections: corrections)
@@ -200,6 +207,10 @@ extension SettingSources {
     private mutating func take(_ entry: YAMLFile.Entry, _ path: String) {
         let origin = SettingOrigin.yamlFile(path: path, line: entry.line)
         let known = Setting.with(yamlKey: entry.key)
+        if entry.key == "apiVersion" {
+            return problem(
+                "config-file", "\(path) is a manifest of Kubernetes; give its flags instead")
+        }
         if let defect = entry.defect, Setting.isKnown(yamlKey: entry.key) {
             let line = known.flatMap { name, setting in
                 entry.meant.map { settings.line(setting.name, setting.shown($0), as: origin) }

@@ -17,7 +17,7 @@ struct SettingSources {
     /// The lines of the variables that come from an environment file.
     var passed: [String: SettingOrigin] = [:]
     var environment: [String: String]
-    private let arguments: MemberArguments
+    let arguments: MemberArguments
 
     init(arguments: MemberArguments, environment: [String: String]) {
         self.arguments = arguments
@@ -53,8 +53,8 @@ struct SettingSources {
         {
             settings.preferredForm = .variable
         }
-        if let path = environment[Setting.serviceFileVariable] {
-            checkServiceFile(path, contents: contents)
+        for path in environment[Setting.serviceFileVariable]?.split(separator: "\n") ?? [] {
+            checkServiceFile(String(path), contents: contents)
         }
         var isComplete = false
         do {
@@ -65,8 +65,10 @@ struct SettingSources {
         }
         for (variable, text) in environment.sorted(by: { $0.key < $1.key })
         where Setting.with(variable: variable) == nil {
-            // A prefix with swapped letters counts, too.
-            let prefix = variable.uppercased().prefix(5)
+            // Docker keeps whatever precedes a name in its file. Swapped letters count, too.
+            let prefix = variable.uppercased().drop { !$0.isLetter && $0 != "_" }.trimmingPrefix(
+                "EXPORT "
+            ).prefix(5)
             guard prefix.last == "_", prefix.sorted() == "ETCD_".sorted() else { continue }
             if !text.isEmpty { reportUnknownVariable(variable, text) }
         }
@@ -147,7 +149,9 @@ struct SettingSources {
         -> UnreadSetting?
     {
         let cause = (origin == .variable ? "" : "\(origin.text): ") + "\(key) is unknown"
-        let meant = UnreadSetting(key: key, text: text, cause: cause)
+        let meant =
+            UnreadSetting(key: key, text: text, cause: cause)
+            ?? UnreadSetting(member: key, text: text, cause: cause)
         if let meant {
             unread.append(meant)
         } else if key.lowercased().contains("transport-security"), !text.isEmpty {
@@ -167,10 +171,10 @@ struct SettingSources {
         let old = key.dropFirst("ETCD_".count).lowercased().replacing("_", with: "-")
         if let successor = Setting.removedFlags[old], key.hasPrefix("ETCD_") {
             hint = "removed in etcd 3; use \(Setting.variable(for: successor))"
-        } else if let meant, origin.isYAML, !meant.isGuessed {
+        } else if let meant, origin.isYAML, !meant.isGuessed, meant.advice == nil {
             let place = Setting.named(meant.name)?.yamlKey
             hint = place.map { "in a file it belongs to \($0)" } ?? "only a flag sets it"
-        } else if let name = meant?.name {
+        } else if let name = meant?.name, meant?.advice == nil {
             hint = "did you mean \(origin.isYAML ? name : Setting.variable(for: name))?"
         }
         if origin == .variable {

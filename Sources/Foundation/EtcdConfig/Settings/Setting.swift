@@ -157,7 +157,8 @@ extension Setting {
         "peers": "initial-cluster", "peers-file": "initial-cluster",
     ]
 
-    /// The variable with which the packaged unit names its environment file.
+    /// The variable with which the packaged unit names its environment file. Several files are on
+    /// separate lines.
     package static let serviceFileVariable: String = "ETCD_SWIFT_SERVICE_FILE"
 
     /// `ETCD_*` variables that are not settings.

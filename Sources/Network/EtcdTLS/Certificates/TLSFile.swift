@@ -8,6 +8,10 @@ import SwiftASN1
 
 enum TLSFile {
     static func bytes(_ path: String) throws(TLSError) -> [UInt8] {
+        // The error for a missing file would show a private key.
+        if path.contains("-----BEGIN ") {
+            throw TLSError("a TLS setting has the content of a file; give its path instead")
+        }
         do {
             return try PosixFileSystem().readToEnd(path)
         } catch {

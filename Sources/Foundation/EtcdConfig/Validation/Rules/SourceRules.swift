@@ -39,6 +39,10 @@ struct SourceRules {
     /// directory without the member's data.
     private func checkExtras(of setting: Setting) {
         let text = settings.text(setting.name)
+        if Secrets.isPEM(text) {
+            let cause = "--\(setting.name) has the content of a file; give its path instead"
+            return findings.error(setting.name, cause)
+        }
         let repair = ValueRepair(text, of: setting)
         // `ClusterRules` reports these as an error.
         if setting.name == "initial-cluster", repair.extras == [ValueRepair.quotes] { return }

@@ -8,9 +8,10 @@ struct UnreadRules {
     private static let protections: Set<String> = [
         "audit-log", "auth-token", "backup-archive-interval", "backup-recipients", "backup-url",
     ]
-    /// The settings of that section whose default is as safe as any other value.
+    /// The settings of that section without which the member admits nobody else.
     private static let permissions: Set<String> = [
-        "client-skip-client-san-verification", "cors", "peer-skip-client-san-verification",
+        "client-cert-file", "client-key-file", "client-skip-client-san-verification", "cors",
+        "peer-skip-client-san-verification",
         "self-signed-cert-validity", "tls-max-version",
     ]
     /// The settings that decide with which data a member without data starts.
@@ -33,19 +34,29 @@ struct UnreadRules {
             findings.error(
                 unread.name,
                 "\(unread.cause), so the member would \(risk); correct or delete it",
-                corrections: [line])
+                corrections: [unread.advice ?? line])
         }
-        for variable in Self.restores where !member.hasData {
+        // A member that joins gets its data from the others.
+        let bootstraps =
+            settings.text("initial-cluster-state") != "existing" && settings.join == nil
+        for variable in Self.restores where !member.hasData && bootstraps {
             let value = (sources.environment[variable] ?? sources.otherEntries[variable] ?? "")
             guard ["yes", "true", "1"].contains(value.withoutQuotes.trimmingBlanks.lowercased())
             else { continue }
+            // Without these flags, each machine would restore a cluster of its own.
+            let flags = [
+                "name", "wal-dir", "initial-cluster", "initial-cluster-token",
+                "initial-advertise-peer-urls",
+            ]
+            .filter(settings.hasText).map { " " + settings.line($0, settings.text($0), as: .flag) }
             let directory = Settings.shellQuoted(member.dataDirectory)
             findings.error(
                 variable,
                 "\(variable) belongs to Bitnami's image, so the member would start without its "
                     + "data; see containers.md#compose-files-for-bitnamietcd",
                 corrections: [
-                    "first run: etcd-swift snapshot restore FILE --data-dir \(directory)",
+                    "first run: etcd-swift snapshot restore FILE --data-dir \(directory)"
+                        + flags.joined(),
                     "for a new cluster, delete \(variable), and set ETCD_BACKUP_URL for backups",
                 ])
         }
@@ -75,11 +86,12 @@ struct UnreadRules {
         }
         let shown =
             isShown || setting.kind != .string ? setting.shown(value?.text ?? text) : "VALUE"
-        // A setting without a YAML key has no line that would work.
-        let line =
-            settings.preferredForm.isYAML && setting.yamlKey == nil
-            ? "use flags or a KEY=VALUE file, which have --\(setting.name)"
-            : settings.line(setting.name, shown, as: settings.preferredForm)
+        var line = settings.line(setting.name, shown, as: settings.preferredForm)
+        if settings.preferredForm.isYAML, setting.yamlKey == nil {
+            line = "use flags or a KEY=VALUE file, which have --\(setting.name)"
+        } else if line.hasSuffix("}") {
+            line += " # if the file has this map, add the key to it"
+        }
         if Self.origins.contains(setting.name) {
             return member.hasData ? nil : ("start on other data", line)
         }
