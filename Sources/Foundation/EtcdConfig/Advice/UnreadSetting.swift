@@ -54,10 +54,11 @@ extension UnreadSetting {
     /// Removes all that distinguishes `ETCD_CFG_DATA_DIR` or `ECTD_DATADIR` from `data-dir`.
     private static func letters(_ key: String) -> String {
         let plain = (CopiedText(key)?.corrected ?? key).lowercased()
-        return plain.split { !$0.isLetter && !$0.isNumber }.drop { word in
+        let words = plain.split { !$0.isLetter && !$0.isNumber }.drop { word in
             ["export", "cfg", "swift"].contains(word)
                 || word.count < 6 && editDistance(String(word), "etcd") < 2
-        }.joined().replacing(#/^etcd/#, with: "")
+        }
+        return String(words.joined().trimmingPrefix("etcd"))
     }
 
     /// Returns the setting that an unknown variable or key probably means; `nil` if there is none.
