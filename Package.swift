@@ -325,6 +325,13 @@ folder(
                 "Protobuf", "Raft", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
         module(
+            "EtcdSetup",
+            [
+                "CommandLineParser", "EtcdClient", "EtcdConfig", "EtcdDataDirectory",
+                "EtcdDiagnosis", "EtcdHTTPClient", "EtcdNet", "EtcdProto", "EtcdTLS",
+                "EtcdToolSupport", "EtcdTools", "PEM", "RuntimeCore", "RuntimePosix",
+            ] + nio + tls, isSmall: true),
+        module(
             "EtcdHelmHook",
             [
                 "CommandLineParser", "EtcdClient", "EtcdConfig", "EtcdHTTPClient", "EtcdNet",
@@ -361,7 +368,7 @@ folder(
             [
                 "CProcess", "CommandLineParser", "EtcdConfig", "EtcdCtl", "EtcdDiagnosis",
                 "EtcdDiscovery", "EtcdHelmHook", "EtcdLogging", "EtcdMemberCommand",
-                "EtcdProxyCommands", "EtcdTools", "RuntimeCore", "RuntimePosix",
+                "EtcdProxyCommands", "EtcdSetup", "EtcdTools", "RuntimeCore", "RuntimePosix",
             ], isSmall: true),
         .executableTarget(
             name: "etcd-swift",

@@ -34,7 +34,7 @@ package enum HelpText {
     }
 
     /// Breaks a text into indented lines, each of which ends with a line break.
-    static func wrapped(_ text: String, indent: Int) -> String {
+    package static func wrapped(_ text: String, indent: Int) -> String {
         var lines: [String] = []
         for word in text.split(separator: " ") {
             if let last = lines.last, last.count + 1 + word.count <= lineWidth {

@@ -5,7 +5,7 @@ package import EtcdHTTPServer
 import EtcdNet
 package import EtcdTLS
 package import Logging
-package import RuntimeCore
+import RuntimeCore
 
 /// The TLS contexts of a member: one for clients, and one for peers.
 package struct MemberTLS: Sendable {
@@ -18,7 +18,7 @@ package struct MemberTLS: Sendable {
     private let directory: String
     /// The settings, with the paths of the self-signed certificates that exist.
     private let settings: (client: TLSSettings, peer: TLSSettings)
-    private let rejections: TLSRejectionLog
+    package let watch: TLSWatch
 
     /// Reads all TLS files. An error that it throws must end the startup.
     ///
@@ -46,10 +46,11 @@ package struct MemberTLS: Sendable {
         peer = try Self.context(Self.peerOptions(settings.peer, config), "peer", logger)
         self.config = config
         self.directory = directory
-        rejections = TLSRejectionLog(logger: logger)
+        watch = TLSWatch(logger: logger)
     }
 
-    /// Creates the self-signed certificates that are missing, and logs the settings.
+    /// Creates the self-signed certificates that are missing, logs the settings, and begins to
+    /// watch the certificates.
     package func completed(logger: Logger) throws -> MemberTLS {
         let lacksFiles = [settings.client, settings.peer].contains {
             $0.isGenerated && $0.certFile.isEmpty
@@ -59,6 +60,8 @@ package struct MemberTLS: Sendable {
             ? try MemberTLS(config, directory: directory, creates: true, logger: logger) : self
         Self.logSettings("peer", tls.settings.peer, logger)
         Self.logSettings("client", tls.settings.client, logger)
+        if let client = tls.client { tls.watch.add(client, side: "client") }
+        tls.watch.add(tls.peer, side: "peer")
         return tls
     }
 
@@ -111,6 +114,8 @@ package struct MemberTLS: Sendable {
                     ])
             }
         }
+        var options = options
+        options.listsCertificates = true
         do {
             return try TLSContext(options, report: report)
         } catch {
@@ -148,21 +153,17 @@ package struct MemberTLS: Sendable {
         return options
     }
 
+    /// The user in the member's certificate, if `setup` has made that certificate.
+    package var setupUser: String? {
+        guard config.clientTLS.clientCertAuth else { return nil }
+        let own = client?.certificates().first { $0.file == config.clientTLS.certFile }
+        return own.flatMap { $0.name.hasPrefix(SetupUser.memberPrefix) ? $0.name : nil }
+    }
+
     /// Reloads all files.
     package func reload() {
         client?.reload()
         peer.reload()
-    }
-
-    package func write(into text: inout MetricsText) {
-        text.family(
-            "etcd_swift_tls_reload_failing",
-            "1 if a certificate, key, CA or revocation list cannot be loaded from its file.",
-            type: "gauge",
-            [
-                ("side=\"client\"", client?.hasInvalidFiles() == true ? 1 : 0),
-                ("side=\"peer\"", peer.hasInvalidFiles() ? 1 : 0),
-            ])
     }
 
     // MARK: Listeners
@@ -190,7 +191,7 @@ package struct MemberTLS: Sendable {
         _ context: TLSContext?, _ side: String, _ schemes: [ConfigURL.Scheme]
     ) -> ListenerTLS? {
         guard let context, schemes.contains(where: \.isSecure) else { return nil }
-        let rejections = rejections
+        let rejections = watch.rejections
         var tls = ListenerTLS(context: context) { rejections.note($0, side: side) }
         tls.acceptsPlainText = !schemes.allSatisfy(\.isSecure)
         return tls

@@ -5,7 +5,7 @@ import EtcdNet
 package import Logging
 import RuntimeCore
 
-/// Logs failed TLS handshakes, at most 100 in ten seconds. Callable from any thread.
+/// Counts failed TLS handshakes, and logs at most 100 in ten seconds. Callable from any thread.
 package final class TLSRejectionLog: Sendable {
     /// The maximum number of lines per period; further ones are counted.
     private static let linesMax = 100
@@ -15,6 +15,7 @@ package final class TLSRejectionLog: Sendable {
         var begin: ContinuousClock.Instant
         var lines = 0
         var dropped = 0
+        var failures: [String: Int] = [:]
     }
 
     private let logger: Logger
@@ -22,12 +23,16 @@ package final class TLSRejectionLog: Sendable {
 
     package init(logger: Logger) { self.logger = logger }
 
+    /// Returns how many handshakes have failed on one side, logged or not.
+    package func count(side: String) -> Int { state.withLock { $0.failures[side] ?? 0 } }
+
     /// Logs one failed handshake, unless the limit is reached.
     ///
     /// - Parameter side: `client` or `peer`.
     package func note(_ rejection: TLSRejection, side: String) {
         // TCP health checks regularly disconnect without a handshake, which is no reason to warn.
         let level: Logger.Level = rejection.isEndOfInput ? .debug : .warning
+        if !rejection.isEndOfInput { state.withLock { $0.failures[side, default: 0] += 1 } }
         guard level >= logger.logLevel, let dropped = admit() else { return }
         var metadata: Logger.Metadata = [
             "remote-addr": "\(rejection.remoteAddress)", "server-name": "",

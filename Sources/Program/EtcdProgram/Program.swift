@@ -6,6 +6,7 @@ import EtcdDiagnosis
 import EtcdDiscovery
 import EtcdHelmHook
 import EtcdProxyCommands
+import EtcdSetup
 import EtcdTools
 import Glibc
 import RuntimePosix
@@ -33,6 +34,7 @@ package enum Program {
                 await HealthcheckCommand.run(arguments: $1)
             },
             Command(entry: DiagnoseCommand.entry, run: DiagnoseCommand.run),
+            Command(entry: SetupCommand.entry, run: SetupCommand.run),
         ]
         + RecoveryTools.entries.map { entry in
             Command(entry: entry) {

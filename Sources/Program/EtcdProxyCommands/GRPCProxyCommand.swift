@@ -70,7 +70,8 @@ package enum GRPCProxyCommand {
         }
         FileDescriptors.raiseLimit()
         let (host, port) = try GatewayTarget.listenAddress(options.listenAddress)
-        let tls = try listenerTLS(options, listener, host: host, logger)
+        let watch = TLSWatch(logger: logger)
+        let tls = try listenerTLS(options, listener, host: host, watch, logger)
         let scheme: ConfigURL.Scheme = tls == nil ? .http : .https
         let ports = [
             ReservedPorts.Port(
@@ -85,14 +86,20 @@ package enum GRPCProxyCommand {
         let budget = MemoryBudget(AvailableMemory.shares())
         var cluster = try await self.cluster(options, logger)
         cluster.connection.budget = budget
+        cluster.tls.listsCertificates = true
         let clusterTLS = try cluster.makeTLS()
+        watch.add(clusterTLS, side: "cluster")
         let loops = EventLoops(count: EventLoops.suitableCount)
         var pageTLS = cluster.tls
         pageTLS.dials = true
         let requests = HTTPClient(loops: loops, tls: try TLSContext(pageTLS))
         let proxy = GRPCProxy(
             GRPCProxy.Settings(options), cluster: cluster, tls: clusterTLS, requests: requests,
-            loops: loops, logger: logger, statistics: { ProcessStatistics.write(into: &$0) })
+            loops: loops, logger: logger,
+            statistics: { text in
+                watch.write(into: &text)
+                ProcessStatistics.write(into: &text)
+            })
         await proxy.prepare()
         let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
         var clientSettings = ListenerSettings(clientsOf: listener, maxConnections: shares.clients)
@@ -132,7 +139,8 @@ package enum GRPCProxyCommand {
 
     /// Returns the TLS settings for connections from clients; `nil` if they do not use TLS.
     private static func listenerTLS(
-        _ options: GRPCProxyOptions, _ listener: ServerConfig, host: String, _ logger: Logger
+        _ options: GRPCProxyOptions, _ listener: ServerConfig, host: String, _ watch: TLSWatch,
+        _ logger: Logger
     ) throws -> ListenerTLS? {
         var settings = listener.clientTLS
         if settings.isGenerated {
@@ -146,10 +154,9 @@ package enum GRPCProxyCommand {
             throw ValueError("--trusted-ca-file needs --cert-file and --key-file, or --auto-tls")
         }
         MemberTLS.logSettings("gRPC proxy server", settings, logger)
-        let rejections = TLSRejectionLog(logger: logger)
-        return ListenerTLS(
-            context: try MemberTLS.context(TLSOptions(settings), "client", logger)
-        ) { rejections.note($0, side: "client") }
+        let context = try MemberTLS.context(TLSOptions(settings), "client", logger)
+        watch.add(context, side: "client")
+        return ListenerTLS(context: context) { watch.rejections.note($0, side: "client") }
     }
 
     /// Returns the endpoints of the members, and the settings for connections to them.

@@ -72,6 +72,7 @@ package final class ProxyService: Sendable {
         try files.createDirectory(file.directory, permissions: 0o700)
         let tls = try tls.completed(logger: logger)
         forwardingTLS = try MemberTLS.asClient(config, peer: tls.peer, logger: logger)
+        if forwardingTLS !== tls.peer { tls.watch.add(forwardingTLS, side: "client") }
         loops = EventLoops(count: EventLoops.suitableCount)
         let discovery = ClusterDiscovery(
             config: config, loop: loops.next(), systemd: systemd, logger: logger)
@@ -95,7 +96,7 @@ package final class ProxyService: Sendable {
         await membership.refresh()
         AvailableMemory.current.log(to: logger)
         let counters = ProxyMetrics()
-        let page = Self.metricsPage(counters)
+        let page = Self.metricsPage(counters, tls.watch)
         let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
         // Each client request may need another connection to a member.
         let room = max(1, shares.clients / 2)
@@ -175,7 +176,9 @@ package final class ProxyService: Sendable {
         milliseconds == 0 ? nil : .milliseconds(Int64(min(milliseconds, 1 << 40)))
     }
 
-    private static func metricsPage(_ counters: ProxyMetrics) -> @Sendable () -> [UInt8] {
+    private static func metricsPage(_ counters: ProxyMetrics, _ tls: TLSWatch)
+        -> @Sendable () -> [UInt8]
+    {
         {
             var text = MetricsText()
             counters.write(into: &text)
@@ -187,6 +190,7 @@ package final class ProxyService: Sendable {
             text.family(
                 "etcd_swift_version", "Which etcd-swift is running.", type: "gauge",
                 [("version=\"\(ProgramVersion.own)\"", 1)])
+            tls.write(into: &text)
             ProcessStatistics.write(into: &text)
             return text.bytes
         }

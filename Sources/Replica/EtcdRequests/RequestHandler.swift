@@ -35,12 +35,13 @@ package final class RequestHandler: Sendable {
 
     package init(
         _ replica: Replica, consensus: any Port<ConsensusInput>, apply: any Port<ApplyInput>,
-        pools: BlockingWorkPools, connectivity peers: any PeerConnectivity
+        pools: BlockingWorkPools, connectivity peers: any PeerConnectivity,
+        needsKnownUser: Bool = false
     ) {
         self.replica = replica
         self.peers = peers
         settings = replica.configuration
-        access = AccessControl(replica)
+        access = AccessControl(replica, needsKnownUser: needsKnownUser)
         authLog = AuthLog(replica)
         proposer = Proposer(replica, access: access, consensus: consensus, peers: peers)
         reads = LocalReads(replica, proposer: proposer, apply: apply, pools: pools)

@@ -107,20 +107,6 @@ struct DiagnosisReport {
     }
 }
 
-extension String {
-    /// The text with a space for each character that could control a terminal, begin a line, or
-    /// reverse the text. Names, errors and reasons come from other processes.
-    var printable: String {
-        let hidden: [Unicode.GeneralCategory] = [
-            .control, .format, .lineSeparator, .paragraphSeparator,
-        ]
-        let scalars = unicodeScalars.map {
-            hidden.contains($0.properties.generalCategory) ? " " : $0
-        }
-        return String(UnicodeScalarView(scalars))
-    }
-}
-
 /// Returns a number with its noun, such as `1 member` or `3 members`.
 func counted(_ count: some BinaryInteger, _ noun: String) -> String {
     "\(count) \(noun)\(count == 1 ? "" : "s")"

@@ -2,7 +2,7 @@
 
 import EtcdClient
 import EtcdConfig
-import EtcdDataDirectory
+package import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdToolSupport
 import NIOCore
@@ -123,5 +123,12 @@ struct WaitSurvey: Sendable {
             }
         }
         return waits
+    }
+}
+
+extension MemberWait {
+    /// Returns why the member on this machine with this client URL waits; `nil` if it does not.
+    package static func ofLocalMember(at origin: String) async -> MemberWait? {
+        await WaitSurvey.askLocally(origin)
     }
 }

@@ -56,8 +56,6 @@ package enum InstalledService {
     }
 
     private static func output(of command: String) -> String {
-        guard let pipe = popen("exec 2>/dev/null; \(command)", "re") else { return "" }
-        defer { pclose(pipe) }
-        return String(decoding: Array(AnyIterator { UInt8(exactly: fgetc(pipe)) }), as: UTF8.self)
+        ShellCommand(line: "exec 2>/dev/null; \(command)").output
     }
 }

@@ -16,7 +16,7 @@ package struct Ownership {
     ]
 
     package let user: UInt32
-    private let group: gid_t
+    package let group: UInt32
 
     /// Returns the owner for a restored data directory: the first candidate that is not root, who
     /// owns every new disk. Returns `nil` unless this process runs as root.

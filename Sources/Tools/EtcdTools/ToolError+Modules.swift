@@ -3,12 +3,12 @@
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdMVCC
-import EtcdToolSupport
+package import EtcdToolSupport
 import EtcdWAL
 import RuntimeCore
 
 extension ToolError {
-    init(any error: any Error) {
+    package init(any error: any Error) {
         self =
             (error as? FileError).map { ToolError($0) } ?? error as? ToolError
             ?? ToolError("\(error)")

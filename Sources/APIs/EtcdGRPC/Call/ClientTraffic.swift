@@ -52,24 +52,11 @@ final class ClientTraffic: Sendable {
             "etcd_server_client_requests_total",
             "The total number of client requests per client version.", type: "counter",
             (named + [("unknown", unknown)]).flatMap { version, calls in
-                let label = "client_api_version=\"\(ClientTraffic.escaped(version))\""
+                let label = "client_api_version=\"\(MetricsText.escaped(version))\""
                 return [
                     (label + ",type=\"stream\"", Double(calls.streaming.total)),
                     (label + ",type=\"unary\"", Double(calls.unary.total)),
                 ]
             })
-    }
-
-    private static func escaped(_ text: String) -> String {
-        var escaped = ""
-        for character in text.unicodeScalars {
-            switch character {
-            case "\\": escaped += "\\\\"
-            case "\"": escaped += "\\\""
-            case "\n": escaped += "\\n"
-            default: escaped.unicodeScalars.append(character)
-            }
-        }
-        return escaped
     }
 }

@@ -44,6 +44,20 @@ package struct MetricsText: ~Copyable {
         }
     }
 
+    /// Returns a text as it stands between the quotes of a label.
+    package static func escaped(_ text: String) -> String {
+        var escaped = ""
+        for character in text.unicodeScalars {
+            switch character {
+            case "\\": escaped += "\\\\"
+            case "\"": escaped += "\\\""
+            case "\n": escaped += "\\n"
+            default: escaped.unicodeScalars.append(character)
+            }
+        }
+        return escaped
+    }
+
     private mutating func header(_ name: String, _ help: String, _ type: String) {
         bytes += Array("# HELP \(name) \(help)\n# TYPE \(name) \(type)\n".utf8)
     }

@@ -21,6 +21,7 @@ package final class TLSContext: Sendable {
         var client: NIOSSLContext?
         /// Verifies clients and dialled servers, because BoringSSL's rules differ from etcd's.
         var verifier: CertificateVerifier?
+        var certificates: [LoadedCertificate] = []
     }
 
     private enum Revoked: Sendable {
@@ -105,6 +106,10 @@ package final class TLSContext: Sendable {
         _ = refresh()
         return state.withLock { $0.contexts.isFailing || $0.revoked.isFailing }
     }
+
+    /// Reloads changed files, and returns the certificates and CAs that new connections use. It is
+    /// empty without `TLSOptions.listsCertificates`.
+    package func certificates() -> [LoadedCertificate] { refresh().certificates }
 
     // MARK: For connections
 
@@ -313,6 +318,7 @@ package final class TLSContext: Sendable {
         }
         if options.verifiesClients || options.dials { contexts.verifier = try maker.verifier() }
         if options.dials { contexts.client = try maker.client() } else { try maker.checkClient() }
+        if options.listsCertificates { contexts.certificates = LoadedCertificate.all(of: options) }
         return contexts
     }
 

@@ -39,6 +39,8 @@ package struct TLSOptions: Sendable, Hashable {
     /// ALPN protocols for dialled servers in order of preference, such as `h2`; empty for HTTP/1.1
     /// without ALPN.
     package var dialledProtocols: [String] = []
+    /// Whether the context notes its certificates for `TLSContext.certificates`.
+    package var listsCertificates: Bool = false
 
     package init() {}
 

@@ -61,7 +61,9 @@ struct MemberComponents: Sendable {
     private let relay: PeerRelay
     private let services: HTTPServices
     private let routerSettings: HTTPRouter.Settings
-    private let hasRootPassword: Bool
+    /// The user of this member, if `setup` has made its certificate.
+    let setupUser: String?
+    private let requiresAuth: Bool
 
     init(
         replica: Replica, transport: PeerTransport, loops: MemberLoops,
@@ -80,13 +82,15 @@ struct MemberComponents: Sendable {
         self.tls = tls
         self.audit = audit
         self.admission = admission
-        hasRootPassword = config.rootPassword != nil
+        setupUser = tls.setupUser
+        requiresAuth = config.rootPassword != nil || setupUser != nil
         handler = RequestHandler(
             replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,
             pools: BlockingWorkPools(
                 passwords: threads.passwords, scans: threads.scans, reads: threads.reads,
                 coldReads: threads.coldReads),
-            connectivity: TransportConnectivity(transport: transport))
+            connectivity: TransportConnectivity(transport: transport),
+            needsKnownUser: setupUser != nil)
         statistics = TransportStatistics(
             transport: transport, status: replica.status, clock: clock)
         let httpMetrics = HTTPMetrics()
@@ -209,7 +213,7 @@ struct MemberComponents: Sendable {
                 handler: handler, dispatcher: procedures.dispatcher,
                 relay: relay, background: threads.reads))
         let metrics = StartProbes(
-            local: admission.local, auth: hasRootPassword ? replica.v3.auth : nil,
+            local: admission.local, auth: requiresAuth ? replica.v3.auth : nil,
             next: HTTPRouter(settings: routerSettings, surface: .metrics, services: services))
         return MemberListeners.Handlers(
             peers: AdmissionHandler(admission, next: peers, running: (transport, handler)),
@@ -273,7 +277,7 @@ struct MemberComponents: Sendable {
             { text in methods.write(into: &text) },
             { text in replica.v3.reader.budget.write(into: &text) },
             { text in audit?.write(into: &text) },
-            { text in tls.write(into: &text) },
+            { text in tls.watch.write(into: &text) },
             { text in local.write(into: &text) },
             { text in files.write(into: &text) },
             { text in handshakes.write(into: &text) },

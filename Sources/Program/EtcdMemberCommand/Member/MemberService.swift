@@ -36,7 +36,7 @@ final class MemberService: Sendable {
     private let parts: MemberComponents
     private let lossWait: LossWait
     /// `nil` without a root password.
-    private let authSetup: AuthSetup?
+    private let authSetup: AuthSetup
     private let wiring: RoleWiring
     private let listeners: MemberListeners
     private let isStopRequested = Atomic(false)
@@ -78,9 +78,8 @@ final class MemberService: Sendable {
         self.parts = parts
         lossWait = LossWait(
             parts, snapshot: files.snapshot.metadata, systemd: systemd, logger: logger)
-        authSetup = rootPassword.map {
-            AuthSetup(password: $0, parts: parts, systemd: systemd, logger: logger)
-        }
+        authSetup = AuthSetup(
+            password: rootPassword, parts: parts, systemd: systemd, logger: logger)
         self.listeners = listeners
         wiring = start.connect(files, parts) { event.yield($0) }
         try await start.checkCorruption(of: files, parts)
@@ -131,7 +130,7 @@ final class MemberService: Sendable {
                 }
                 if listeners.acceptsClients { continue }
                 guard await lossWait.run() else { return }
-                if await authSetup?.run() == false { return }
+                guard await authSetup.run() else { return }
                 await published()
             }
         }

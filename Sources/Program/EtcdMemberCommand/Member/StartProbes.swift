@@ -11,7 +11,7 @@ import NIOHTTP1
 /// except those for liveness.
 struct StartProbes: HTTPHandler {
     let local: LocalMember
-    /// `nil` without a root password.
+    /// `nil` if the member may serve without authentication.
     let auth: AuthStore?
     let next: any HTTPHandler
 

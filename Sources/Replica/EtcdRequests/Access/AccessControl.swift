@@ -34,8 +34,12 @@ package final class AccessControl: Sendable {
     /// The key of the tickets for joining members.
     let ticketKey = Bytes(AuthStore.makeUnknownPassword() + AuthStore.makeUnknownPassword())
     private let lessor: Lessor
+    /// Whether the name in a certificate must be that of a user. In etcd, any name may grant leases
+    /// and list members, even that of a deleted user.
+    private let needsKnownUser: Bool
 
-    init(_ replica: Replica) {
+    init(_ replica: Replica, needsKnownUser: Bool) {
+        self.needsKnownUser = needsKnownUser
         self.replica = replica
         auth = replica.v3.auth
         lessor = replica.v3.lessor
@@ -92,7 +96,7 @@ package final class AccessControl: Sendable {
     package func denial(_ requirement: Requirement, _ context: CallContext) -> ServerError? {
         switch requirement {
         case .nothing: nil
-        case .user: v3Denial(context) { $0.info.username.isEmpty ? .userEmpty : nil }
+        case .user: v3Denial(context) { userRejection($0.info.username) }
         case .administrator: v3Denial(context) { $0.auth.adminPermissionError($0.info) }
         case .request(let kind):
             v3Denial(context) { $0.rejection(of: kind, in: replica.configuration.serverVersion) }
@@ -141,6 +145,11 @@ package final class AccessControl: Sendable {
             let checks = PermissionChecks(auth: auth, lessor: lessor, info: info)
             return check(checks).map { .auth($0) }
         }
+    }
+
+    private func userRejection(_ name: String) -> AuthError? {
+        if name.isEmpty { return .userEmpty }
+        return needsKnownUser && auth.user(name) == nil ? .permissionDenied : nil
     }
 
     private func v2Rights(_ caller: AuthInfo) -> V2PathRights {

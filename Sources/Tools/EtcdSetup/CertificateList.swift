@@ -1,0 +1,64 @@
+//  `setup list`, which shows the certificates of a cluster, and which of them the members use.
+
+import EtcdClient
+import EtcdHTTPClient
+import EtcdTLS
+import EtcdToolSupport
+import NIOCore
+import NIOPosix
+import RuntimeCore
+import RuntimePosix
+import X509
+
+enum CertificateList {
+    static func text(of directory: SetupDirectory) async -> String {
+        let record = directory.record
+        let now = CivilDate(SystemClock().now().wall).unixSeconds
+        let options = directory.clientSettings.tls
+        let presented = await withTaskGroup(of: (String, Int?).self) { group in
+            for url in record.members.flatMap({ [$0.place.clientURL, $0.place.peerURL] }) {
+                group.addTask { (url, await presentedEnd(at: url, options)) }
+            }
+            return await group.reduce(into: [String: Int]()) { $0[$1.0] = $1.1 }
+        }
+        func state(of issued: SetupRecord.Issued, isNewest: Bool) -> String {
+            if record.retiredUsers.contains(issued.user) { return "removed" }
+            let place = record.members.first { $0.user == issued.user }?.place
+            let end = place.flatMap { presented[issued.kind == .peer ? $0.peerURL : $0.clientURL] }
+            if end == issued.end { return issued.end < now ? "in use, EXPIRED" : "in use" }
+            if issued.end < now { return "expired" }
+            guard isNewest else { return "superseded" }
+            return place == nil ? "newest" : end == nil ? "no response" : "NOT INSTALLED"
+        }
+        func row(_ holder: String, _ kind: String, _ serial: String, _ end: Int, _ state: String)
+            -> [String]
+        {
+            [holder, kind, serial, String(CivilDate(unixSeconds: end).text().prefix(10)), state]
+        }
+        var rows = [("ca", directory.authority), ("peer-ca", directory.peerAuthority)].map {
+            name, pair in
+            let end = pair.certificate.end
+            return row(
+                name, "CA", pair.certificate.serialText, end, end < now ? "expired" : "newest")
+        }
+        let groups = Dictionary(grouping: record.issued) { "\($0.holder) \($0.kind.rawValue)" }
+        for (_, group) in groups.sorted(by: { $0.key < $1.key }) {
+            rows += group.reversed().enumerated().map { age, issued in
+                row(
+                    issued.holder, issued.kind.rawValue, issued.serial, issued.end,
+                    state(of: issued, isNewest: age == 0))
+            }
+        }
+        return ResultTable.text(["holder", "kind", "serial", "valid until", "state"], rows)
+    }
+
+    /// Returns when the certificate at a URL expires, which differs for each file of a member; `nil`
+    /// if the member does not respond.
+    static func presentedEnd(at url: String, _ options: TLSOptions) async -> Int? {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        return try? await CertificateSummary.presented(
+            by: url, options, timeout: .seconds(2), on: loop
+        )
+        .get().first?.notAfter
+    }
+}

@@ -1,0 +1,159 @@
+//  Changes the users and roles of a cluster as root, with the administrator's certificate.
+
+import EtcdClient
+import EtcdHTTPClient
+import EtcdNet
+import EtcdProto
+import EtcdTLS
+import EtcdToolSupport
+import NIOCore
+import NIOPosix
+import RuntimeCore
+
+/// Each step reads the state first, so it can be repeated, and changes nothing that is right.
+struct ClusterAccess {
+    private static let root: String = "root"
+    private static let timeout: TimeAmount = .seconds(5)
+    /// How long the steps are retried, because the members may just be starting.
+    private static let patience: Duration = .seconds(10)
+
+    private let settings: ClientSettings
+    private let client: Client
+    private let memberUsers: [String]
+
+    /// Runs the steps, and retries them while the cluster is unavailable.
+    static func run(_ directory: SetupDirectory, _ steps: (ClusterAccess) async throws -> Void)
+        async throws
+    {
+        let settings = directory.clientSettings
+        let deadline = ContinuousClock.now + patience
+        while true {
+            let client = try Client(settings, loop: MultiThreadedEventLoopGroup.singleton.next())
+            defer { client.close() }
+            do {
+                let users = directory.record.members.map(\.user)
+                return try await steps(
+                    ClusterAccess(settings: settings, client: client, memberUsers: users))
+            } catch let status as GRPCStatus {
+                guard [.unavailable, .deadlineExceeded].contains(status.code) else {
+                    throw ToolError("the cluster has rejected a request: \(status.message)")
+                }
+                guard ContinuousClock.now < deadline else { throw unreachable(status, directory) }
+                try await Task.sleep(for: .milliseconds(250))
+            }
+        }
+    }
+
+    private static func unreachable(_ status: GRPCStatus, _ directory: SetupDirectory) -> ToolError
+    {
+        let advice =
+            TLSFailure.Cause(of: status.message) == nil
+            ? "A new cluster serves when setup install has run on all its machines."
+            : "Check the clocks, and with setup list that the members have valid certificates from "
+                + "\(directory.shown)."
+        return ToolError(
+            "the cluster does not serve requests: \(status.message)\n\(advice) Then run this command again."
+        )
+    }
+
+    @discardableResult
+    func call<Request: ClientRequest>(_ request: Request) async throws(GRPCStatus)
+        -> Request.Response
+    {
+        try await client.call(request, timeout: Self.timeout)
+    }
+
+    /// Enables authentication. Throws if a member opens the v2 keys in spite of it.
+    func requireAuthentication() async throws {
+        for user in [Self.root] + memberUsers { try await makeAdministrator(user) }
+        try await call(AuthEnableRequest())
+        let pages = try ClientPages(settings, timeout: .seconds(2))
+        defer { pages.close() }
+        for endpoint in settings.endpoints {
+            let page = await pages.get("/metrics", at: endpoint).map { String(buffer: $0.body) }
+            guard
+                page?.utf8.split(separator: 10).contains(where: {
+                    $0.elementsEqual("etcd_swift_v2_keys_open 1".utf8)
+                }) == true
+            else { continue }
+            throw ToolError(
+                "\(endpoint) serves all v2 keys to every certificate; delete ETCD_ENABLE_V2 from its "
+                    + "settings, which the v2 API does not need, and restart it")
+        }
+    }
+
+    /// Creates a user whose password nobody knows, unless it exists, and gives it the role root.
+    func makeAdministrator(_ user: String) async throws(GRPCStatus) {
+        if try await !call(AuthUserListRequest()).users.contains(user) {
+            try await call(AuthUserAddRequest(name: user, password: SetupRecord.randomText()))
+        }
+        if try await call(AuthUserGetRequest(name: user)).roles.contains(Self.root) { return }
+        try await call(AuthUserGrantRoleRequest(user: user, role: Self.root))
+    }
+
+    func deleteUsers(_ users: [String]) async throws(GRPCStatus) {
+        for user in try await call(AuthUserListRequest()).users where users.contains(user) {
+            try await call(AuthUserDeleteRequest(name: user))
+        }
+    }
+
+    /// Gives a role exactly these permissions. A permission that stays is never missing meanwhile.
+    func setRole(_ role: String, to wanted: [Permission]) async throws(GRPCStatus) {
+        if try await !call(AuthRoleListRequest()).roles.contains(role) {
+            try await call(AuthRoleAddRequest(name: role))
+        }
+        // A role can have one range twice, and revoking it removes both. The second round mends that.
+        for revokes in [true, false] {
+            var present = try await call(AuthRoleGetRequest(role: role)).perm
+            for permission in wanted where !present.contains(permission) {
+                try await call(AuthRoleGrantPermissionRequest(name: role, perm: permission))
+            }
+            while revokes {
+                present = try await call(AuthRoleGetRequest(role: role)).perm
+                guard let other = present.first(where: { !wanted.contains($0) }) else { break }
+                try await call(
+                    AuthRoleRevokePermissionRequest(
+                        role: role, key: other.key, rangeEnd: other.rangeEnd))
+            }
+        }
+    }
+
+    /// Gives a user this password and only this role. It ends with the user's authentication, which
+    /// succeeds only while authentication is enabled.
+    func setUser(_ user: String, password: String, role: String) async throws(GRPCStatus) {
+        if try await !call(AuthUserListRequest()).users.contains(user) {
+            try await call(AuthUserAddRequest(name: user, password: password))
+        }
+        let roles = try await call(AuthUserGetRequest(name: user)).roles
+        if !roles.contains(role) {
+            try await call(AuthUserGrantRoleRequest(user: user, role: role))
+        }
+        for other in roles where other != role {
+            try await call(AuthUserRevokeRoleRequest(name: user, role: other))
+        }
+        do throws(GRPCStatus) {
+            try await authenticate(user, password)
+        } catch {
+            guard error.code == .invalidArgument else { throw error }
+            try await call(AuthUserChangePasswordRequest(name: user, password: password))
+            try await authenticate(user, password)
+        }
+    }
+
+    private func authenticate(_ user: String, _ password: String) async throws(GRPCStatus) {
+        let _: AuthenticateResponse = try await client.call(
+            AuthenticateRequest.method, AuthenticateRequest(name: user, password: password),
+            options: CallOptions(deadline: .now() + Self.timeout))
+    }
+}
+
+extension SetupDirectory {
+    /// The settings of `admin.env`.
+    var clientSettings: ClientSettings {
+        var settings = ClientSettings(endpoints: record.endpoints)
+        settings.tls.trustedCAFile = "\(path)/ca.crt"
+        settings.tls.clientCertificateFile = "\(path)/admin.crt"
+        settings.tls.clientKeyFile = "\(path)/admin.key"
+        return settings
+    }
+}

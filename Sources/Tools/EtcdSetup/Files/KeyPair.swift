@@ -1,0 +1,125 @@
+//  Creates the CAs of a cluster, and the certificates that they sign.
+
+import Crypto
+import EtcdNet
+import EtcdToolSupport
+import FoundationEssentials
+import PEM
+import RuntimeCore
+import SwiftASN1
+import X509
+
+/// A certificate with its private key, on the curve P-256.
+struct KeyPair {
+    static let daySeconds: Int = 86_400
+    /// How long before its creation a certificate becomes valid, for clocks that are behind.
+    static let leadSeconds: Int = daySeconds
+
+    let certificate: Certificate
+    private let key: P256.Signing.PrivateKey
+
+    /// Reads a pair from PEM.
+    ///
+    /// - Parameter name: the path of both files without `.crt` and `.key`, for errors.
+    init(certificate: [UInt8], key: [UInt8], name: String) throws(ToolError) {
+        self.certificate = try Certificate.all(in: certificate, name: "\(name).crt")[0]
+        do {
+            let document = try PEMFile(key).documents(of: .privateKey)[0]
+            self.key = try P256.Signing.PrivateKey(derRepresentation: document.derBytes)
+        } catch {
+            throw ToolError("\(name).key is invalid: \(error)")
+        }
+        guard Certificate.PublicKey(self.key.publicKey) == self.certificate.publicKey else {
+            throw ToolError("\(name).key does not belong to \(name).crt")
+        }
+    }
+
+    /// Creates a CA.
+    ///
+    /// - Parameter earlier: a CA whose key the new one keeps, so that its certificates stay valid.
+    init(authority name: String, extending earlier: KeyPair? = nil, validity: ClosedRange<Int>)
+        throws
+    {
+        let key = earlier?.key ?? P256.Signing.PrivateKey()
+        try self.init(
+            key, subject: earlier?.certificate.subject ?? DistinguishedName { CommonName(name) },
+            validity: validity, signer: nil,
+            extensions: Certificate.Extensions {
+                Critical(BasicConstraints.isCertificateAuthority(maxPathLength: 0))
+                Critical(KeyUsage(keyCertSign: true, cRLSign: true))
+                SubjectKeyIdentifier(hash: Certificate.PublicKey(key.publicKey))
+            })
+    }
+
+    private init(
+        _ key: P256.Signing.PrivateKey, subject: DistinguishedName, validity: ClosedRange<Int>,
+        signer: KeyPair?, extensions: Certificate.Extensions
+    ) throws {
+        self.key = key
+        let serial: [UInt8] = [.random(in: 1...127)] + (1..<16).map { _ in .random(in: 0...255) }
+        certificate = try Certificate(
+            version: .v3, serialNumber: Certificate.SerialNumber(bytes: serial),
+            publicKey: Certificate.PublicKey(key.publicKey),
+            notValidBefore: Date(timeIntervalSince1970: Double(validity.lowerBound)),
+            notValidAfter: Date(timeIntervalSince1970: Double(validity.upperBound)),
+            issuer: signer?.certificate.subject ?? subject, subject: subject,
+            signatureAlgorithm: .ecdsaWithSHA256, extensions: extensions,
+            issuerPrivateKey: Certificate.PrivateKey(signer?.key ?? key))
+    }
+
+    /// Creates a new key, and signs its certificate with this CA.
+    ///
+    /// - Parameter hosts: the names of a server; empty for a certificate that only a client can use.
+    func issue(to name: String, hosts: [String] = [], validity: ClosedRange<Int>) throws -> KeyPair
+    {
+        let key = P256.Signing.PrivateKey()
+        let issuer = SubjectKeyIdentifier(hash: certificate.publicKey)
+        return try KeyPair(
+            key, subject: DistinguishedName { CommonName(name) }, validity: validity, signer: self,
+            extensions: Certificate.Extensions {
+                Critical(BasicConstraints.notCertificateAuthority)
+                Critical(KeyUsage(digitalSignature: true))
+                try ExtendedKeyUsage((hosts.isEmpty ? [] : [.serverAuth]) + [.clientAuth])
+                SubjectKeyIdentifier(hash: Certificate.PublicKey(key.publicKey))
+                AuthorityKeyIdentifier(keyIdentifier: issuer.keyIdentifier)
+                if !hosts.isEmpty { SubjectAlternativeNames(hosts.map(GeneralName.init(host:))) }
+            })
+    }
+
+    var keyPEM: [UInt8] { Array((key.pemRepresentation + "\n").utf8) }
+}
+
+extension GeneralName {
+    fileprivate init(host: String) {
+        self =
+            IPText.bytes(host).map { .ipAddress(ASN1OctetString(contentBytes: $0[...])) }
+            ?? .dnsName(host)
+    }
+}
+
+extension Certificate {
+    /// Returns the certificates of a PEM file, of which there is at least one.
+    static func all(in bytes: [UInt8], name: String) throws(ToolError) -> [Certificate] {
+        do {
+            return try PEMFile(bytes).documents(of: .certificate).map {
+                try Certificate(derEncoded: $0.derBytes)
+            }
+        } catch {
+            throw ToolError("\(name) is invalid: \(error)")
+        }
+    }
+
+    func pem() throws -> [UInt8] { Array((try serializeAsPEM().pemString + "\n").utf8) }
+
+    /// The first and the last second of the validity, in seconds since 1970.
+    var start: Int { Int(notValidBefore.timeIntervalSince1970) }
+    var end: Int { Int(notValidAfter.timeIntervalSince1970) }
+
+    var serialText: String { serialNumber.bytes.map { String($0, radix: 16, width: 2) }.joined() }
+
+    var commonName: String { subject.first?.first.flatMap { String($0.value) } ?? "" }
+
+    func isValid(for host: String) -> Bool {
+        (try? extensions.subjectAlternativeNames)?.contains(GeneralName(host: host)) == true
+    }
+}

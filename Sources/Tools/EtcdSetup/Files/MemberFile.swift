@@ -1,0 +1,93 @@
+//  The file that `setup` makes for a machine: a tar archive with its certificates and settings.
+
+import CommandLineParser
+import EtcdConfig
+import EtcdToolSupport
+import RuntimeCore
+import X509
+
+struct MemberFile {
+    static let settingsName: String = "etcd-swift.conf"
+    static let tlsNames: [String] = [
+        "ca.crt", "peer-ca.crt", "member.key", "member.crt", "peer.key", "peer.crt",
+    ]
+
+    let settings: MemberConfiguration
+    let authority: Certificate
+    let peerAuthority: Certificate
+    let member: KeyPair
+    let peer: KeyPair
+
+    /// The TLS files, by the names in `tlsNames`.
+    func tlsFiles() throws -> [String: [UInt8]] {
+        [
+            "ca.crt": try authority.pem(), "peer-ca.crt": try peerAuthority.pem(),
+            "member.key": member.keyPEM, "member.crt": try member.certificate.pem(),
+            "peer.key": peer.keyPEM, "peer.crt": try peer.certificate.pem(),
+        ]
+    }
+
+    func bytes() throws -> [UInt8] {
+        var document = try KeyValueDocument()
+        for setting in settings.assignments(in: .packaged) {
+            try document.set(setting.key, to: setting.value)
+        }
+        var files = [Self.settingsName: document.bytes]
+        for (name, content) in try tlsFiles() { files["tls/\(name)"] = content }
+        return TarFile.bytes(of: files, time: member.certificate.start)
+    }
+}
+
+extension MemberFile {
+    /// Reads an archive, and throws unless it has only what `setup` writes, and its parts belong
+    /// together. No path and no setting of the archive is used as it is.
+    init(_ bytes: [UInt8]) throws {
+        let files = try TarFile.files(in: bytes)
+        let expected = [Self.settingsName] + Self.tlsNames.map { "tls/\($0)" }
+        if let other = files.keys.sorted().first(where: { !expected.contains($0) }) {
+            throw ToolError("it has the unexpected entry \"\(other)\"")
+        }
+        func file(_ name: String) throws(ToolError) -> [UInt8] {
+            guard let content = files[name] else { throw ToolError("it lacks \(name)") }
+            return content
+        }
+        func pair(_ name: String) throws(ToolError) -> KeyPair {
+            try KeyPair(certificate: file("\(name).crt"), key: file("\(name).key"), name: name)
+        }
+        settings = try MemberConfiguration(KeyValueDocument(file(Self.settingsName)).values)
+        authority = try Certificate.all(in: file("tls/ca.crt"), name: "tls/ca.crt")[0]
+        peerAuthority = try Certificate.all(in: file("tls/peer-ca.crt"), name: "tls/peer-ca.crt")[0]
+        member = try pair("tls/member")
+        peer = try pair("tls/peer")
+        let own = settings.own
+        let user = member.certificate.commonName.split(separator: "~").prefix(2)
+        let areSigned = [(member, authority), (peer, peerAuthority)].allSatisfy { pair, signer in
+            signer.publicKey.isValidSignature(pair.certificate.signature, for: pair.certificate)
+                && signer.publicKey.isValidSignature(signer.signature, for: signer)
+                && pair.certificate.isValid(for: own.address)
+        }
+        guard areSigned, authority.publicKey != peerAuthority.publicKey,
+            user.joined(separator: "~") == SetupUser.memberPrefix + own.name,
+            peer.certificate.commonName == own.name
+        else {
+            throw ToolError("its certificates are not those of \(own.name) at \(own.address)")
+        }
+    }
+
+    /// Throws unless all certificates are valid at this time.
+    func checkDates(now: Int) throws(ToolError) {
+        let clock = "the clock of this machine shows \(CivilDate(unixSeconds: now).text())"
+        for certificate in [member.certificate, peer.certificate, authority, peerAuthority] {
+            if now < certificate.start {
+                throw ToolError(
+                    "the certificates are valid from \(CivilDate(unixSeconds: certificate.start).text()), "
+                        + "but \(clock); correct the wrong clock")
+            }
+            if now > certificate.end {
+                throw ToolError(
+                    "the certificates have expired at \(CivilDate(unixSeconds: certificate.end).text()), "
+                        + "and \(clock); if that is right, make new ones with setup renew")
+            }
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//  The directory of `setup init`: the CAs, the record, and the files for machines and clients.
+
+import EtcdConfig
+import EtcdToolSupport
+import FoundationEssentials
+import RuntimeCore
+import RuntimePosix
+import X509
+
+/// A directory that this process has locked. Changes reach the disk only with `commit`.
+final class SetupDirectory {
+    static let recordName: String = "setup.json"
+    /// Exists until `init` has written all files, so none of them can be in use.
+    private static let unfinishedName: String = "unfinished"
+    private static let lifetime: Int = 365 * KeyPair.daySeconds
+    private static let authorityLifetime: Int = 10 * lifetime
+
+    /// The path as the user has given it.
+    let shown: String
+    let path: String
+    var record: SetupRecord
+    private(set) var authority: KeyPair
+    private(set) var peerAuthority: KeyPair
+    private let now: Int = CivilDate(SystemClock().now().wall).unixSeconds
+    private let lock: DirectoryLock
+    private var changes: FileSet = FileSet()
+
+    /// Opens the directory of an existing cluster.
+    init(_ given: String) throws {
+        let files = PosixFileSystem()
+        guard try files.info("\(given)/\(Self.recordName)") != nil,
+            try files.info("\(given)/\(Self.unfinishedName)") == nil
+        else { throw ToolError("\(given) is not a directory that setup init has made") }
+        let path = try Self.absolute(given)
+        func pair(_ name: String) throws -> KeyPair {
+            try KeyPair(
+                certificate: files.readToEnd("\(path)/\(name).crt"),
+                key: files.readToEnd("\(path)/\(name).key"), name: "\(given)/\(name)")
+        }
+        shown = given
+        self.path = path
+        lock = try Self.claim(path)
+        let text = String(file: try files.readToEnd("\(path)/\(Self.recordName)"))
+        guard let record = try? JSONDecoder().decode(SetupRecord.self, from: Data(text.utf8)),
+            record.format == SetupRecord.currentFormat, !record.members.isEmpty,
+            record.members.allSatisfy({ $0.place.isValid }),
+            record.teams.allSatisfy({ (try? MemberPlace.name($0.name)) != nil })
+        else {
+            throw ToolError(
+                "\(given)/\(Self.recordName) is invalid, or from a newer release; take it from "
+                    + "your copy of the directory")
+        }
+        self.record = record
+        authority = try pair("ca")
+        peerAuthority = try pair("peer-ca")
+    }
+
+    /// Claims a new or empty directory, and creates the CAs in memory.
+    private init(creating given: String) throws {
+        let files = PosixFileSystem()
+        _ = try Self.absolute(given)
+        try files.createDirectory(given, permissions: 0o700)
+        shown = given
+        path = try Self.absolute(given)
+        lock = try Self.claim(path)
+        let names = try files.list(path).filter {
+            ![DirectoryLock.fileName, "lost+found"].contains($0)
+        }
+        let marker = "\(path)/\(Self.unfinishedName)"
+        guard names.isEmpty || (try? files.readToEnd(marker)) == Self.unfinishedText else {
+            throw ToolError(
+                names.contains(Self.recordName)
+                    ? "\(given) has the CAs of a cluster already, and nothing was changed; to add "
+                        + "a member or correct an address, use setup member"
+                    : "\(given) is not empty; name a new directory")
+        }
+        record = SetupRecord(token: SetupRecord.randomText())
+        let validity = now - KeyPair.leadSeconds...now + Self.authorityLifetime
+        let id = record.token.prefix(8)
+        authority = try KeyPair(authority: "etcd-ca-\(id)", validity: validity)
+        peerAuthority = try KeyPair(authority: "etcd-peer-ca-\(id)", validity: validity)
+    }
+
+    private static let unfinishedText: [UInt8] = Array("Run etcd-swift setup init again.\n".utf8)
+
+    /// Creates the directory with all files of a new cluster.
+    static func create(_ given: String, members: [MemberPlace]) throws -> SetupDirectory {
+        let directory = try SetupDirectory(creating: given)
+        let marker = "\(directory.path)/\(unfinishedName)"
+        directory.changes.add(marker, unfinishedText)
+        directory.record.members = members.map {
+            SetupRecord.Member(place: $0, user: SetupUser.memberPrefix + $0.name)
+        }
+        try directory.add(directory.authority, as: "ca")
+        try directory.add(directory.peerAuthority, as: "peer-ca")
+        try directory.issueToMembers()
+        try directory.issueToAdministrator()
+        try directory.commit()
+        directory.changes.delete(marker)
+        try directory.changes.commit()
+        return directory
+    }
+
+    /// Returns the absolute path, which the `.env` files and the settings name.
+    static func absolute(_ given: String) throws(ToolError) -> String {
+        let path = PosixFileSystem().resolved(given) ?? given
+        guard !path.isEmpty, path.printable == path else {
+            throw ToolError("the directory \"\(path)\" has no name, or a control character")
+        }
+        return path
+    }
+
+    private static func claim(_ path: String) throws(ToolError) -> DirectoryLock {
+        guard let lock = try? DirectoryLock(path) else {
+            throw ToolError("another setup command is using \(path); try again when it has ended")
+        }
+        return lock
+    }
+
+    // MARK: Certificates
+
+    /// Makes a new file for each machine, with the current list of members.
+    func issueToMembers() throws {
+        let validity = try validity()
+        for member in record.members {
+            let place = member.place
+            let hosts =
+                place.hosts
+                + ["127.0.0.1", "::1", "localhost"].filter { !place.hosts.contains($0) }
+            let file = MemberFile(
+                settings: MemberConfiguration(
+                    own: place, members: record.members.map(\.place), token: record.token),
+                authority: authority.certificate, peerAuthority: peerAuthority.certificate,
+                member: try authority.issue(to: member.user, hosts: hosts, validity: validity),
+                peer: try peerAuthority.issue(to: place.name, hosts: hosts, validity: validity))
+            note(file.member, .member, place.name, user: member.user)
+            note(file.peer, .peer, place.name, user: member.user)
+            changes.add("\(path)/\(place.name).tar", try file.bytes())
+        }
+    }
+
+    func issueToAdministrator() throws { try issue(.admin, "admin", user: "root") }
+
+    func issue(to team: SetupRecord.Team) throws { try issue(.team, team.name, user: team.user) }
+
+    private func issue(_ kind: SetupRecord.Issued.Kind, _ holder: String, user: String) throws {
+        let pair = try authority.issue(to: user, validity: validity())
+        note(pair, kind, holder, user: user)
+        try add(pair, as: holder)
+    }
+
+    /// Returns the validity of a new certificate. It ends after all earlier ones, so that `install`
+    /// can tell the newer file even if a clock was wrong.
+    ///
+    /// A CA that would expire within a year after it gets a new certificate for the same key.
+    private func validity() throws -> ClosedRange<Int> {
+        guard now >= authority.certificate.start else {
+            throw ToolError(
+                "the clock of this machine shows \(CivilDate(unixSeconds: now).text()), which is "
+                    + "before the creation of the CA; correct the clock")
+        }
+        let end = max(now + Self.lifetime, committedEnd + 1)
+        if min(authority.certificate.end, peerAuthority.certificate.end) < end + Self.lifetime {
+            let span = authority.certificate.start...end + Self.authorityLifetime
+            authority = try KeyPair(authority: "", extending: authority, validity: span)
+            peerAuthority = try KeyPair(authority: "", extending: peerAuthority, validity: span)
+            changes.add("\(path)/ca.crt", try authority.certificate.pem(), mode: 0o644)
+            changes.add("\(path)/peer-ca.crt", try peerAuthority.certificate.pem(), mode: 0o644)
+        }
+        return now - KeyPair.leadSeconds...end
+    }
+
+    /// When the last certificate expires that existed before this command.
+    private lazy var committedEnd: Int = record.issued.map(\.end).max() ?? 0
+
+    private func note(
+        _ pair: KeyPair, _ kind: SetupRecord.Issued.Kind, _ holder: String, user: String
+    ) {
+        record.issued.removeAll { $0.end < now && $0.kind == kind && $0.holder == holder }
+        record.issued.append(
+            SetupRecord.Issued(
+                kind: kind, holder: holder, user: user, serial: pair.certificate.serialText,
+                end: pair.certificate.end))
+    }
+
+    private func add(_ pair: KeyPair, as name: String) throws {
+        changes.add("\(path)/\(name).key", pair.keyPEM)
+        changes.add("\(path)/\(name).crt", try pair.certificate.pem(), mode: 0o644)
+    }
+
+    // MARK: Files
+
+    func has(_ name: String) -> Bool { (try? PosixFileSystem().info("\(path)/\(name)")) != nil }
+
+    func delete(_ names: [String]) { for name in names { changes.delete("\(path)/\(name)") } }
+
+    /// Writes the record, the new files, and the `.env` files with the current endpoints.
+    func commit() throws {
+        addVariables(of: "admin", user: nil)
+        for team in record.teams where team.hasCertificate {
+            addVariables(of: team.name, user: "\(team.user):\(team.password)")
+        }
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
+        changes.add("\(path)/\(Self.recordName)", Array(try encoder.encode(record)) + "\n".utf8)
+        try changes.commit()
+        changes = FileSet()
+    }
+
+    /// Adds a file that both a shell and systemd's `EnvironmentFile=` can read. systemd ignores the
+    /// lines without `=`.
+    private func addVariables(of holder: String, user: String?) {
+        var variables = [
+            ("API", "3"), ("ENDPOINTS", record.endpoints.joined(separator: ",")),
+            ("CACERT", "\(path)/ca.crt"), ("CERT", "\(path)/\(holder).crt"),
+            ("KEY", "\(path)/\(holder).key"),
+        ]
+        if let user { variables.append(("USER", user)) }
+        let lines =
+            ["unset ETCDCTL_USER ETCDCTL_PASSWORD"]
+            + variables.map { "ETCDCTL_\($0)=\($1.shellWord)" }
+            + ["export " + variables.map { "ETCDCTL_\($0.0)" }.joined(separator: " ")]
+        changes.add("\(path)/\(holder).env", Array((lines.joined(separator: "\n") + "\n").utf8))
+    }
+}

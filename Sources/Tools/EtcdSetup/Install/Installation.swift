@@ -1,0 +1,232 @@
+//  `setup install`, which gives a machine the certificates and the settings of its member.
+
+import CommandLineParser
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdNet
+import EtcdToolSupport
+import EtcdTools
+import Glibc
+import NIOCore
+import RuntimeCore
+import RuntimePosix
+import X509
+
+struct Installation {
+    /// Settings that would open a new member to others, or keep it out of its cluster.
+    private static let conflicts: [String] = [
+        "ETCD_CONFIG_FILE", "ETCD_ENABLE_V2", "ETCD_LISTEN_CLIENT_HTTP_URLS",
+        "ETCD_FORCE_NEW_CLUSTER",
+        "ETCD_PROXY", "ETCD_CLIENT_CERT_FILE", "ETCD_PEER_CLIENT_CERT_FILE",
+    ]
+
+    private let program: String
+    private let fileName: String
+    private let file: MemberFile
+    private let target: InstallTarget
+    /// The variables of the member before the installation.
+    private let before: [String: String]
+    private let files: PosixFileSystem = PosixFileSystem()
+    private let now: Int = CivilDate(SystemClock().now().wall).unixSeconds
+
+    init(_ invocation: ToolInvocation) throws {
+        program = invocation.program
+        fileName = invocation.arguments[0]
+        let bytes = try files.readToEnd(fileName)
+        do {
+            file = try MemberFile(bytes)
+        } catch {
+            throw ToolError(
+                "cannot use \(fileName) as the file of a member: \(ToolError(any: error).message)")
+        }
+        try file.checkDates(now: now)
+        target =
+            try invocation.isGiven("to")
+            ? InstallTarget(directory: invocation.text("to")) : InstallTarget()
+        before = try target.variables().filter { !$0.value.isEmpty }
+    }
+
+    private var own: MemberPlace { file.settings.own }
+
+    func run() async throws {
+        let place = parentPath(of: target.settingsFile)
+        guard let lock = try? DirectoryLock(place) else {
+            throw ToolError("another process is using \(place); try again when it has ended")
+        }
+        defer { withExtendedLifetime(lock) {} }
+        let data = DataDirectory(
+            root: resolve(before["ETCD_DATA_DIR"] ?? target.paths.data),
+            walDirectory: resolve(before["ETCD_WAL_DIR"] ?? ""))
+        let hasData = try [data.wal, data.snapshots].contains {
+            try files.info($0) != nil && !files.list($0).isEmpty
+        }
+        let trusted =
+            try before["ETCD_PEER_TRUSTED_CA_FILE"].map { try certificates(resolve($0)) } ?? []
+        let isSameCluster = trusted.contains { $0.publicKey == file.peerAuthority.publicKey }
+        let isUpdate =
+            isSameCluster && before["ETCD_NAME"] == own.name
+            && before["ETCD_INITIAL_ADVERTISE_PEER_URLS"] == own.peerURL
+        if hasData, !isUpdate { try checkIdentity(of: data, hasAuthority: !trusted.isEmpty) }
+        if target.service != nil { try checkAddress() }
+        try isUpdate ? checkUpdate() : checkConflicts()
+        try write(isUpdate: isUpdate)
+        let certificate = file.member.certificate
+        ToolOutput.write(
+            "installed \(own.name), with certificates until \(CivilDate(unixSeconds: certificate.end).text())\n"
+        )
+        let lag = certificate.start + KeyPair.leadSeconds - now
+        if lag >= 60 {
+            ToolOutput.writeError(
+                "warning: this machine's clock is at least \(lag / 60) min behind the one that made "
+                    + "\(fileName.printable); synchronize the clocks\n")
+        }
+        guard target.service != nil else {
+            return ToolOutput.write(startAdvice(place, isUpdate: isUpdate))
+        }
+        // A member with data needs no new list of members, but one that waits to bootstrap does.
+        let restarts =
+            try !isUpdate || !hasData && target.variables().filter { !$0.value.isEmpty } != before
+        try await ServiceControl(file).apply(restarts: restarts)
+        ToolOutput.write("delete \(fileName.printable), which has the keys of this member\n")
+    }
+
+    private func resolve(_ path: String) -> String { target.service?.resolve(path) ?? path }
+
+    /// Returns the certificates of a file; none if it is missing or invalid.
+    private func certificates(_ path: String) throws -> [Certificate] {
+        guard try files.info(path) != nil else { return [] }
+        return (try? Certificate.all(in: try files.readToEnd(path), name: path)) ?? []
+    }
+
+    // MARK: Checks
+
+    /// Throws unless the data is that of this member, on a machine that has lost its configuration.
+    private func checkIdentity(of data: DataDirectory, hasAuthority: Bool) throws(ToolError) {
+        let stored = hasAuthority ? nil : data.storedIdentity()
+        if stored?.name == own.name, stored?.peerURLs == [own.peerURL] { return }
+        let name = stored?.name ?? before["ETCD_NAME"] ?? "default"
+        let url =
+            stored?.peerURLs.first ?? before["ETCD_INITIAL_ADVERTISE_PEER_URLS"] ?? "localhost"
+        if !hasAuthority, stored == nil, name == own.name, url == own.peerURL,
+            before["ETCD_INITIAL_CLUSTER_TOKEN"] == file.settings.token
+        {
+            return
+        }
+        let other =
+            name == own.name && url == own.peerURL
+            ? "another cluster" : "\(own.name) at \(own.peerURL)"
+        throw ToolError(
+            "\(data.root) has the data of \(name) at \(url), but \(fileName) is for \(other); nothing "
+                + "was changed. Take the right file, or see cluster.md#if-install-refuses")
+    }
+
+    private func checkAddress() throws {
+        let found: [String]
+        switch HostAddresses.lookUp(own.address) {
+        case .success(let addresses): found = addresses
+        case .failure(let failure):
+            throw ToolError("\(fileName) is for \(own.name) at \(own.address): \(failure)")
+        }
+        let local = try System.enumerateDevices().compactMap { $0.address?.ipAddress }
+        if found.contains(where: { $0.hasPrefix("127.") || local.contains($0) }) { return }
+        let shown = local.filter { !$0.hasPrefix("127.") && $0 != "::1" && !$0.hasPrefix("fe80") }
+        let right = file.settings.members.first { shown.contains($0.address) }
+        throw ToolError(
+            "\(fileName) is for \(own.name) at \(own.address), but this machine has the addresses "
+                + "\(shown.joined(separator: ", ")); "
+                + (right.map { "install \($0.name).tar here" }
+                    ?? "if the file has the wrong address, make new files with: \(program) setup "
+                    + "member DIR \(own.name)=ADDRESS"))
+    }
+
+    private func checkConflicts() throws(ToolError) {
+        for key in Self.conflicts where !["false", "off"].contains(before[key] ?? "off") {
+            throw ToolError(
+                "the member has the setting \(key); delete it, and run this command again")
+        }
+    }
+
+    private func checkUpdate() throws {
+        let installed = try certificates("\(target.paths.tls)/member.crt").first
+        if let installed, installed.end > file.member.certificate.end,
+            file.authority.publicKey.isValidSignature(installed.signature, for: installed)
+        {
+            throw ToolError("\(fileName) is older than the file that is installed; copy it again")
+        }
+        guard target.service != nil else { return }
+        // A running member would go on with the old value.
+        for setting in file.settings.assignments(in: target.paths)
+        where setting.occasion == .always && before[setting.key] != setting.value {
+            throw ToolError(
+                "the member's \(setting.key) is not \"\(setting.value)\"; set it, restart the member, "
+                    + "and run this command again")
+        }
+    }
+
+    // MARK: Files
+
+    /// Replaces the files, and takes that back unless `config check` passes with them.
+    private func write(isUpdate: Bool) throws {
+        var document = try target.document()
+        let written = file.settings.assignments(in: target.paths).filter { setting in
+            switch setting.occasion {
+            case .always: true
+            case .withoutJoin: !isUpdate || before["ETCD_JOIN"] == nil
+            case .firstInstallation: !isUpdate
+            case .ifMissing: !isUpdate && before[setting.key] == nil
+            }
+        }
+        for setting in written { try document.set(setting.key, to: setting.value) }
+        try target.createTLSDirectory()
+        var changes = FileSet()
+        let contents = try file.tlsFiles()
+        for name in MemberFile.tlsNames {
+            let path = "\(target.paths.tls)/\(name)"
+            var content = contents[name] ?? []
+            if name.hasSuffix(".key") {
+                changes.add(path, content, owner: target.owner)
+                continue
+            }
+            // The operator may have added CAs, which clients depend on.
+            let keys = [file.authority.publicKey, file.peerAuthority.publicKey]
+            for other in try certificates(path)
+            where isUpdate && name.hasSuffix("ca.crt") && !keys.contains(other.publicKey) {
+                content += try other.pem()
+            }
+            changes.add(path, content, mode: 0o640, owner: target.publicOwner)
+        }
+        changes.add(
+            files.resolved(target.settingsFile) ?? target.settingsFile, document.bytes, mode: 0o640,
+            owner: target.publicOwner)
+        let undo = try changes.inverse()
+        do {
+            try changes.commit()
+            let effective = try target.variables()
+            if let setting = written.first(where: { effective[$0.key] != $0.value }) {
+                throw ToolError("the unit overrides \(setting.key); see systemctl cat etcd-swift")
+            }
+            let check = ShellCommand([
+                "env", "-i", "PATH=" + (ProcessEnvironment.variables["PATH"] ?? "/usr/bin:/bin"),
+                files.resolved("/proc/self/exe") ?? program, "config", "check", "--config-file",
+                target.settingsFile,
+            ])
+            guard check.hasSucceeded else { throw ToolError(check.output) }
+            if !check.output.hasPrefix("configuration: no problems") {
+                ToolOutput.writeError(check.output)
+            }
+        } catch {
+            try undo.commit()
+            throw ToolError("nothing was installed: \(ToolError(any: error).message)")
+        }
+    }
+
+    private func startAdvice(_ directory: String, isUpdate: Bool) -> String {
+        let settings = "--config-file \(target.settingsFile.shellWord)"
+        let user = "\(target.owner?.user ?? geteuid()):\(target.owner?.group ?? getegid())"
+        let mount = "type=bind,src=\(directory),dst=\(directory)"
+        return (isUpdate ? "a running member uses them for new connections; otherwise, " : "")
+            + "start the member at \(own.address) with one of:\n  \(program) \(settings)\n"
+            + "  docker run -d --name \(own.name) --restart unless-stopped --network host --user \(user) "
+            + "--mount \(mount.shellWord) etcd-swift \(settings)\n"
+    }
+}
