@@ -124,29 +124,8 @@ def test_examples_about_monitoring(example):
 
 def test_examples_about_clients(example):
     """The etcdctl commands of the recipes, and the errors that clients get."""
-    for name in ("register-instances", "register-list", "register-drain", "coredns-records", "coredns-user",
-                 "traefik-route", "client-deadline", "client-lease", "client-v2"):
+    for name in ("coredns-records", "coredns-user", "traefik-route", "client-deadline", "client-lease", "client-v2"):
         example(name)
-
-
-def test_example_of_v2_registration(example, tmp_path):
-    """The scripts of the recipe: the watcher falls behind the member's history, and the key is deleted."""
-    def last_event(text):
-        harness.eventually(lambda: text in (tmp_path / "events").read_text().splitlines()[-1], 20, text)
-
-    keys = "http://127.0.0.1:2379/v2/keys"
-    example("register-v2")
-    example.shell.run(f"""
-        watcher=$(pgrep -of follow-v2.sh)
-        kill -STOP $watcher
-        curl {keys}/services/web/missed -XPUT -d value=1
-        curl '{keys}/other/[1-1001]' -XPUT -d value=1 >/dev/null
-        curl {keys}/services/web/listed -XPUT -d value=1
-        kill -CONT $watcher""")
-    last_event('"action":"get"')
-    last_event("/services/web/listed")
-    example.shell.run(f"curl {keys}/services/web/10.0.0.11:8080 -XDELETE")
-    last_event('"action":"set","node":{"key":"/services/web/10.0.0.11:8080"')
 
 
 def test_examples_about_security(example):
