@@ -615,6 +615,12 @@ folder(
                 "RuntimeCore",
             ]),
         tests(
+            "EtcdSetupTests",
+            [
+                "EtcdConfig", "EtcdProto", "EtcdSetup", "EtcdToolSupport", "RuntimeCore",
+                "RuntimePosix",
+            ] + tls),
+        tests(
             "EtcdToolsTests",
             [
                 "CommandLineParser", "EtcdAuth", "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy",
@@ -649,7 +655,8 @@ folder(
             "EtcdProgramTests",
             [
                 "CommandLineParser", "EtcdConfig", "EtcdCtl", "EtcdDiagnosis", "EtcdDiscovery",
-                "EtcdHelmHook", "EtcdProgram", "EtcdProxyCommands", "EtcdTools", "RuntimeCore",
+                "EtcdHelmHook", "EtcdProgram", "EtcdProxyCommands", "EtcdSetup", "EtcdTools",
+                "RuntimeCore",
                 "RuntimePosix",
             ]),
     ])

@@ -16,7 +16,7 @@ enum CertificateList {
         let now = CivilDate(SystemClock().now().wall).unixSeconds
         let options = directory.clientSettings.tls
         let presented = await withTaskGroup(of: (String, Int?).self) { group in
-            for url in record.members.flatMap({ [$0.place.clientURL, $0.place.peerURL] }) {
+            for url in record.endpoints {
                 group.addTask { (url, await presentedEnd(at: url, options)) }
             }
             return await group.reduce(into: [String: Int]()) { $0[$1.0] = $1.1 }
@@ -24,7 +24,8 @@ enum CertificateList {
         func state(of issued: SetupRecord.Issued, isNewest: Bool) -> String {
             if record.retiredUsers.contains(issued.user) { return "removed" }
             let place = record.members.first { $0.user == issued.user }?.place
-            let end = place.flatMap { presented[issued.kind == .peer ? $0.peerURL : $0.clientURL] }
+            // A member installs both its certificates together, and they expire together.
+            let end = place.flatMap { presented[$0.clientURL] }
             if end == issued.end { return issued.end < now ? "in use, EXPIRED" : "in use" }
             if issued.end < now { return "expired" }
             guard isNewest else { return "superseded" }

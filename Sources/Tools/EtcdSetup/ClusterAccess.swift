@@ -35,6 +35,8 @@ struct ClusterAccess {
                 return try await steps(
                     ClusterAccess(settings: settings, client: client, memberUsers: users))
             } catch let status as GRPCStatus {
+                // A member that starts may have created its user since the last step.
+                if status.message.hasSuffix("already exists"), .now < deadline { continue }
                 guard [.unavailable, .deadlineExceeded].contains(status.code) else {
                     throw ToolError("the cluster has rejected a request: \(status.message)")
                 }

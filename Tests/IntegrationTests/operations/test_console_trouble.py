@@ -8,6 +8,7 @@ import shutil
 import pytest
 
 import harness
+import own_ca
 from console_tools import b64, enable_users, log_in, put, replace_text, save
 from headless import Browser, Page
 from tls_certs import Pair
@@ -177,8 +178,8 @@ def test_certificates_of_the_manual(closing, tmp_path):
     for program in ("chromium", "certutil"):
         if not shutil.which(program):
             pytest.skip(f"needs {program}")
-    application = commands("tls.md", "name=app")
-    script = (commands("tls.md", "-days 3650") + commands("tls.md", "subjectAltName=")
+    application = own_ca.COMMANDS["application"]
+    script = (own_ca.COMMANDS["authority"] + own_ca.COMMANDS["certificates"]
               + application.replace("name=app", "name=root") + application.replace("name=app", "name=browser")
               + commands("console.md", ".p12"))
     done = harness.run(["bash", "-ec", script], environment={"HOME": str(tmp_path)}, data="")

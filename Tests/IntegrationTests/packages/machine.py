@@ -10,6 +10,7 @@ import pytest
 import debian_root
 import documents
 import harness
+import own_ca
 from recovery import assert_recovered
 from remote import Remote
 from v3_client import grpc
@@ -17,6 +18,7 @@ from v3_client import grpc
 ADDRESSES = {"infra0": "10.0.0.1", "infra1": "10.0.0.2", "infra2": "10.0.0.3", "infra3": "10.0.0.4",
              "alone": "10.0.0.5"}
 BLOCKS = {name: block.commands for name, block in documents.NAMED.items() if block.kind == "runbook"}
+BLOCKS |= own_ca.COMMANDS
 ENVIRONMENT = BLOCKS["environment"]
 # The manual shows the outputs of Debian 11. Other releases of etcdctl, openssl and systemd print other texts.
 SHOWS_THIS_SYSTEM = debian_root.SUITE == "bullseye"
@@ -83,7 +85,7 @@ class Machine:
         text = re.sub(r"(?m)^name=infra\d", f"name={about or self.name}", self.adapted(BLOCKS[block]))
         text = re.sub(r"(?m)^(name=\w+ address=).*$", rf"\g<1>{self.address}", text)
         printed = self.ask(f"exec 2>&1\n{first}\n" + (PATIENCE if patience else "") + text)
-        if as_shown and SHOWS_THIS_SYSTEM:
+        if as_shown and SHOWS_THIS_SYSTEM and block not in own_ca.COMMANDS:
             documents.assert_shows(block, printed)
         return printed
 

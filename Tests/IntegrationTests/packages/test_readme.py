@@ -10,6 +10,7 @@ import pytest
 import compose
 import documents
 import harness
+import own_ca
 import image_engine
 from recovery import assert_recovered
 from remote import Remote
@@ -129,9 +130,6 @@ def test_examples_about_clients(example):
 
 
 def test_examples_about_security(example):
-    example("authority")
-    example("application")
-    assert "app.crt: OK" in example("tls-application-check")
     example("security-origin")
     for name in ("users-root", "users-app", "users"):
         example(name)
@@ -169,8 +167,8 @@ def test_example_of_ipv6(terminal, tmp_path):
     if not os.path.exists("/proc/net/if_inet6"):
         pytest.skip("no IPv6 loopback here")
     shell = terminal("shell")
-    shell.run(documents.NAMED["authority"].commands)
-    shell.run(documents.NAMED["certificates"].commands.replace("10.0.0.", "fd00::"))
+    shell.run(own_ca.COMMANDS["authority"])
+    shell.run(own_ca.COMMANDS["certificates"].replace("10.0.0.", "fd00::"))
     page = (documents.MANUAL / "network.md").read_text()
     first = re.search(r"## IPv6.*?```ini\n(.*?)```", page, re.DOTALL)[1]
     second = first.replace('"https://[fd00::1]', '"https://[fd00::2]').replace(":2379", ":2479")

@@ -60,13 +60,12 @@ def set_up(wire, deb):
 
 @pytest.fixture(scope="module")
 def machines(set_up):
-    """A cluster of three members, bootstrapped as the manual says."""
+    """A cluster of three members, with certificates from the operator's own CA."""
     three = [set_up(name) for name in ("infra0", "infra1", "infra2")]
     for each in three:
         each.do("install")
     three[0].do("authority")
     three[0].do("certificates")
-    three[0].do("tls-verify")
     for each in three:
         copy_certificate(three[0], each)
         each.do("configure")
@@ -136,7 +135,7 @@ def test_without_a_package(alone, tmp_path_factory):
 @pytest.mark.long
 def test_bootstrap_a_cluster(machines):
     assert "Hello world" in machines[0].do("check")
-    for block in ("cluster-health", "cluster-members", "members-leader", "tls-required", "tls-inspect",
+    for block in ("cluster-health", "members-leader", "tls-required", "tls-inspect",
                   "security-check", "production-service", "production-fsync", "production-compaction",
                   "production-diagnose"):
         machines[0].do(block)
@@ -161,7 +160,6 @@ def test_rotate_certificates(machines):
         machine.do("rotate-verify")
         machine.do("rotate")
     assert_cluster_recovered(machines, writes)
-    machines[0].do("tls-expiry")
     assert all(a != b for a, b in zip(before, [served_certificate(m) for m in machines]))
     for machine in machines:
         for name in names:

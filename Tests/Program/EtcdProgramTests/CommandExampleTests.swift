@@ -11,6 +11,7 @@ import Testing
 @testable import EtcdHelmHook
 @testable import EtcdProgram
 @testable import EtcdProxyCommands
+@testable import EtcdSetup
 @testable import EtcdTools
 
 private let client = V3Program.commands(calledAs: "etcd-swift ctl", backups: BackupKeys.reader)
@@ -57,6 +58,7 @@ private func parse(_ words: [String]) throws -> String? {
     switch words.first ?? "" {
     case "ctl": return try parse(rest, below: client)
     case "diagnose": return try parse(words, below: root(DiagnoseCommand.command))
+    case "setup": return try parse(words, below: root(SetupCommand.entry))
     case "helm-hook": return try parse(words, below: root(HelmHookCommand.command))
     case "check", "defrag", "hashkv", "migrate", "recover", "snapshot":
         return try parse(words, below: RecoveryTools.root("etcd-swift"))

@@ -9,10 +9,12 @@ import EtcdNet
 import EtcdPeerServices
 import EtcdProcessSupport
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
 import EtcdStateMachine
 import Logging
 import NIOCore
+import Raft
 import RuntimeCore
 
 /// Gives root the password and the role root, and enables authentication, unless it is enabled.
@@ -26,6 +28,7 @@ import RuntimeCore
 struct AuthSetup: Sendable {
     private static let pause = Duration.milliseconds(50)
     private static let patience = Duration.seconds(3)
+    private static let leadersTime: Duration = .seconds(2)
     private static let reminder = Duration.seconds(60)
 
     /// The password of `ETCD_ROOT_PASSWORD`.
@@ -42,6 +45,13 @@ struct AuthSetup: Sendable {
     func run() async -> Bool {
         if password == nil, parts.setupUser == nil { return true }
         let cause = password == nil ? "its certificate from setup" : "ETCD_ROOT_PASSWORD"
+        // If all members began at once, their logs would be full of rejected requests.
+        let turn = ContinuousClock.now + Self.leadersTime
+        while password == nil, !store.isEnabled,
+            parts.handler.status.leader != parts.handler.members.localID, .now < turn
+        {
+            guard (try? await Task.sleep(for: Self.pause)) != nil else { return false }
+        }
         var warningAt = ContinuousClock.now + Self.patience
         var pause = Self.pause
         while !store.isEnabled {

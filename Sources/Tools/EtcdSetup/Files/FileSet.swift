@@ -1,6 +1,7 @@
 //  Replaces several files together, so that a failure such as a full disk changes none of them.
 
 import EtcdToolSupport
+import EtcdTools
 import Glibc
 import RuntimeCore
 import RuntimePosix
@@ -18,8 +19,10 @@ struct FileSet {
         var mode: mode_t = 0o600
         var owner: Owner?
 
-        var temporary: String { path + ".setup-new" }
+        var temporary: String { path + FileSet.temporarySuffix }
     }
+
+    static let temporarySuffix: String = ".setup-new"
 
     private var entries: [Entry] = []
 
@@ -48,10 +51,14 @@ struct FileSet {
         return inverse
     }
 
-    /// Writes all files under temporary names, and then renames them in their order.
-    func commit() throws {
+    /// Writes all files under temporary names, and then renames them in their order. The set
+    /// is empty afterwards.
+    ///
+    /// - Parameter owner: for the files that have none.
+    mutating func commit(owner: Owner? = nil) throws {
+        let entries = exchange(&entries, with: [])
         defer { for entry in entries { unlink(entry.temporary) } }
-        for entry in entries { try Self.stage(entry) }
+        for entry in entries { try Self.stage(entry, owner: entry.owner ?? owner) }
         let files = PosixFileSystem()
         for entry in entries {
             if entry.content != nil {
@@ -65,14 +72,14 @@ struct FileSet {
         }
     }
 
-    private static func stage(_ entry: Entry) throws(ToolError) {
+    private static func stage(_ entry: Entry, owner: Owner?) throws(ToolError) {
         guard var rest = entry.content?[...] else { return }
         // A new file follows no link, and nobody else has it open.
         unlink(entry.temporary)
         let file = open(entry.temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw failure("create", entry.path) }
         defer { close(file) }
-        if let owner = entry.owner, fchown(file, owner.user, owner.group) != 0 {
+        if let owner, fchown(file, owner.user, owner.group) != 0 {
             throw failure("set the owner of", entry.path)
         }
         while !rest.isEmpty {
@@ -88,5 +95,14 @@ struct FileSet {
     static func failure(_ action: String, _ path: String) -> ToolError {
         let reason = ToolError.lowered(String(cString: strerror(errno)))
         return ToolError("cannot \(action) \(path): \(reason)")
+    }
+}
+
+extension FileSet.Owner {
+    /// The owner of a directory, who must be able to read what root writes into it; `nil` unless
+    /// this process is root.
+    init?(heirOf directory: String) {
+        guard geteuid() == 0, let owner = Ownership(of: directory) else { return nil }
+        self.init(user: owner.user, group: owner.group)
     }
 }

@@ -65,6 +65,7 @@ final class SetupDirectory {
         lock = try Self.claim(path)
         let names = try files.list(path).filter {
             ![DirectoryLock.fileName, "lost+found"].contains($0)
+                && !$0.hasSuffix(FileSet.temporarySuffix)
         }
         let marker = "\(path)/\(Self.unfinishedName)"
         guard names.isEmpty || (try? files.readToEnd(marker)) == Self.unfinishedText else {
@@ -88,6 +89,9 @@ final class SetupDirectory {
         let directory = try SetupDirectory(creating: given)
         let marker = "\(directory.path)/\(unfinishedName)"
         directory.changes.add(marker, unfinishedText)
+        // These are from an interrupted run, which had other CAs.
+        directory.delete(try PosixFileSystem().list(directory.path).filter { $0.hasSuffix(".tar") })
+        try directory.changes.commit()
         directory.record.members = members.map {
             SetupRecord.Member(place: $0, user: SetupUser.memberPrefix + $0.name)
         }
@@ -203,8 +207,7 @@ final class SetupDirectory {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
         changes.add("\(path)/\(Self.recordName)", Array(try encoder.encode(record)) + "\n".utf8)
-        try changes.commit()
-        changes = FileSet()
+        try changes.commit(owner: FileSet.Owner(heirOf: path))
     }
 
     /// Adds a file that both a shell and systemd's `EnvironmentFile=` can read. systemd ignores the

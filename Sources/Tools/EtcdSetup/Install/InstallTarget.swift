@@ -49,9 +49,7 @@ struct InstallTarget {
         settingsFile = "\(path)/\(MemberFile.settingsName)"
         paths = MemberConfiguration.Paths(tls: "\(path)/tls", data: "\(path)/data")
         service = nil
-        owner =
-            geteuid() == 0
-            ? Ownership(of: path).map { FileSet.Owner(user: $0.user, group: $0.group) } : nil
+        owner = FileSet.Owner(heirOf: path)
     }
 
     /// The owner of the files that are no keys. The user of a service may not change them.

@@ -198,7 +198,7 @@ struct Installation {
         changes.add(
             files.resolved(target.settingsFile) ?? target.settingsFile, document.bytes, mode: 0o640,
             owner: target.publicOwner)
-        let undo = try changes.inverse()
+        var undo = try changes.inverse()
         do {
             try changes.commit()
             let effective = try target.variables()

@@ -9,7 +9,7 @@ import RuntimeCore
 struct ServiceControl {
     private static let name: String = "etcd-swift"
     private static let patience: Duration = .seconds(30)
-    /// How long a member must wait for its peers before that counts as the result.
+    /// The time in which a member finds a running cluster.
     private static let waitingTime: Duration = .seconds(3)
 
     private let file: MemberFile
@@ -31,27 +31,32 @@ struct ServiceControl {
         try await awaitStart()
     }
 
+    /// Returns when the certificate expires that a port presents; `nil` if it does not respond.
+    ///
+    /// - Parameter name: the name of this member's files for that port.
+    private func presentedEnd(at url: String, as name: String) async -> Int? {
+        var options = TLSOptions()
+        options.clientCertificateFile = "\(MemberConfiguration.Paths.packaged.tls)/\(name).crt"
+        options.clientKeyFile = "\(MemberConfiguration.Paths.packaged.tls)/\(name).key"
+        return await CertificateList.presentedEnd(at: url, options)
+    }
+
     private func confirmRenewal() async throws(ToolError) {
         let own = file.settings.own
-        var options = TLSOptions()
         for (url, name, pair) in [
             (own.clientURL, "member", file.member), (own.peerURL, "peer", file.peer),
-        ] {
-            options.clientCertificateFile = "\(MemberConfiguration.Paths.packaged.tls)/\(name).crt"
-            options.clientKeyFile = "\(MemberConfiguration.Paths.packaged.tls)/\(name).key"
-            guard await CertificateList.presentedEnd(at: url, options) == pair.certificate.end
-            else {
-                throw ToolError(
-                    "\(url) does not present the new certificate; see journalctl -u \(Self.name)")
-            }
+        ]
+        where await presentedEnd(at: url, as: name) != pair.certificate.end {
+            throw ToolError(
+                "\(url) does not present the new certificate; see journalctl -u \(Self.name)")
         }
         ToolOutput.write("\(own.name) presents these certificates, and was not restarted\n")
     }
 
+    /// Returns when the member serves, or waits only because other members do not run yet.
     private func awaitStart() async throws {
         let own = file.settings.own
         let start = ContinuousClock.now
-        var waitingSince: ContinuousClock.Instant?
         while true {
             try await Task.sleep(for: .milliseconds(200))
             let (state, text) = try status()
@@ -62,23 +67,33 @@ struct ServiceControl {
                 throw ToolError("the service does not start; its log ends with:\n\(log.output)")
             }
             let wait = await MemberWait.ofLocalMember(at: own.clientURL)
-            let lacksPeers = wait?.situation == .noMajority && wait?.activity == .forming
-            waitingSince = lacksPeers ? waitingSince ?? .now : nil
-            guard isLate || waitingSince.map({ .now > $0 + Self.waitingTime }) == true else {
-                continue
-            }
             let reason = (wait?.reason ?? text).printable
-            if let situation = wait?.situation,
-                !lacksPeers || wait?.cause != nil || TLSFailure.Cause(of: reason) != nil
+            if .now > start + Self.waitingTime, wait?.situation == .noMajority,
+                wait?.activity != .joining,
+                wait?.cause == nil, TLSFailure.Cause(of: reason) == nil,
+                let absent = await absentPeers()
             {
-                throw ToolError(
-                    "\(own.name) runs, but cannot serve: \(reason); see troubleshooting.md#\(situation.rawValue)"
-                )
+                return ToolOutput.write("\(own.name) has started, and waits for \(absent)\n")
             }
-            return ToolOutput.write(
-                "\(own.name) has started, and \(lacksPeers ? "waits for the other members" : "does not serve yet"): \(reason)\n"
+            guard isLate else { continue }
+            guard let situation = wait?.situation else {
+                return ToolOutput.write(
+                    "\(own.name) has started, but does not serve yet: \(reason)\n")
+            }
+            throw ToolError(
+                "\(own.name) runs, but cannot serve: \(reason); see troubleshooting.md#\(situation.rawValue)"
             )
         }
+    }
+
+    /// Names the other members whose peer ports do not respond; `nil` if all respond.
+    private func absentPeers() async -> String? {
+        var absent: [String] = []
+        for peer in file.settings.members where peer != file.settings.own {
+            guard await presentedEnd(at: peer.peerURL, as: "peer") == nil else { continue }
+            absent.append("\(peer.name) at \(peer.address)")
+        }
+        return absent.isEmpty ? nil : absent.joined(separator: ", ")
     }
 
     /// Returns the `SubState` of the service, and the status that the member has reported.

@@ -1,0 +1,331 @@
+"""`etcd-swift setup` with members as processes, on loopback addresses of their own. packages/test_setup_runbook.py
+has the same with the package and systemd."""
+
+import base64
+import json
+import os
+import shutil
+import socket
+import ssl
+import stat
+import threading
+import urllib.request
+
+import pytest
+
+import harness
+import v3_reference
+from recovery import assert_recovered
+from v3_client import grpc
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no command setup")
+
+
+def snapshot(directory):
+    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file() and "data" not in path.parts}
+
+
+class Site:
+    """The directory of a cluster, and a directory for each of its members."""
+
+    def __init__(self, top, count=3):
+        self.top, self.directory, self.members = top, top / "it's prod", {}
+        self.network = f"127.{harness.UNSEEDED.randrange(2, 255)}.{harness.UNSEEDED.randrange(256)}"
+        self.setup("init", self.directory, *(f"m{n}={self.address(n)}" for n in range(count)))
+
+    def address(self, number):
+        return f"{self.network}.{number + 1}"
+
+    def setup(self, *words, error=None):
+        done = harness.run([harness.OURS, "setup", *map(str, words)])
+        assert done.returncode == bool(error) and (error or "") in done.stderr, done
+        return done.stdout
+
+    def install(self, number, file=None, error=None):
+        return self.setup("install", file or self.directory / f"m{number}.tar", "--to", self.top / f"m{number}",
+                          error=error)
+
+    def start(self, number, binary=None, flags=()):
+        name, address = f"m{number}", self.address(number)
+        for port in (2379, 2380, 2381):
+            try:
+                socket.create_server((address, port)).close()
+            except OSError:
+                pytest.skip(f"the port {port} is in use on all addresses")
+        member = self.members[number] = harness.Member(
+            name, binary, str(self.top / name), f"https://{address}:2379", f"https://{address}:2380")
+        settings = self.top / name / "etcd-swift.conf"
+        if not binary:
+            return member.start(command=["--config-file", str(settings), *flags])
+        lines = (line.replace('"', "").split("=", 1) for line in settings.read_text().splitlines())
+        member.environment = {key: value for key, value in lines if "COMPACTION" not in key}
+        member.environment["ETCD_INITIAL_CLUSTER_STATE"], member.has_v2 = "new", False
+        return member.start(command=[])
+
+    def bootstrap(self, count=3):
+        for number in range(count):
+            self.install(number)
+            self.start(number)
+        return self
+
+    def team(self, name, *words, error=None):
+        return self.setup("team", self.directory, name, *words, error=error)
+
+    def shell(self, holder, commands, directory=None):
+        """Runs commands with the variables of a holder. `ctl` is our client, and `v2 PATH` calls curl."""
+        script = f'''. "$1"; ctl() {{ {harness.OURS} ctl "$@"; }}
+            tls() {{ curl -sS --cacert "$ETCDCTL_CACERT" --cert "$ETCDCTL_CERT" --key "$ETCDCTL_KEY" "$@"; }}
+            v2() {{ tls -f ${{ETCDCTL_USER:+-u $ETCDCTL_USER}} "${{ETCDCTL_ENDPOINTS%%,*}}/v2$@"; }}
+            {commands}'''
+        return harness.run(["bash", "-ec", script, "-", str((directory or self.directory) / f"{holder}.env")])
+
+    def can(self, holder, commands, directory=None):
+        done = self.shell(holder, commands, directory)
+        assert done.returncode == 0, done
+        return done.stdout
+
+    def cannot(self, holder, commands, error, directory=None):
+        done = self.shell(holder, commands, directory)
+        assert done.returncode != 0 and error in done.stderr, done
+
+    def assert_serves(self, writes):
+        names = ("ca.crt", "admin.key", "admin.crt")
+        tls = grpc.ssl_channel_credentials(*((self.directory / name).read_bytes() for name in names))
+        tls.flags = [f"--{flag}={self.directory / name}" for flag, name in zip(("cacert", "key", "cert"), names)]
+        assert_recovered(list(self.members.values()), writes, tls=tls)
+
+    def close(self):
+        for member in self.members.values():
+            member.kill()
+
+
+@pytest.fixture
+def site(closing, tmp_path):
+    return closing(Site(tmp_path))
+
+
+@pytest.fixture
+def single(closing, tmp_path):
+    return closing(Site(tmp_path, 1))
+
+
+DENIED = "permission denied"
+
+
+def test_teams_get_only_their_keys(site):
+    site.bootstrap()
+    site.team("pay", "--write", "/services/pay", "--read", "/config/")
+    site.team("web", "--write", "/services/web/")
+    site.can("admin", "ctl put /config/a 1; ctl put /services/payroll/a secret")
+    assert site.can("pay", """ctl put /services/pay/a 2; v2 /keys/services/pay/a -XPUT -d value=3 >/dev/null
+        unset ETCDCTL_USER; ctl get /config/a --print-value-only""") == "OK\n1\n"
+    for holder, commands in [("web", "ctl get /services/pay/a"), ("web", "ctl get /config/a"),
+                             ("pay", "ctl put /config/a 2"), ("pay", "ctl get /services/payroll/a"),
+                             ("pay", "ctl user list"), ("pay", "unset ETCDCTL_USER; ctl auth disable")]:
+        site.cannot(holder, commands, DENIED)
+    site.cannot("web", "v2 /keys/services/pay/a", "401")
+    site.cannot("pay", "unset ETCDCTL_USER; v2 /keys/services/pay/a", "401")
+    client, peer = site.members[0].client, site.members[0].peer
+    for target in (f"{client}/v2/keys/", f"{client}/v3/kv/range -d {{}}"):
+        site.cannot("pay", f'curl -sS --cacert "$ETCDCTL_CACERT" -u $ETCDCTL_USER {target}', "curl: (")
+    for holder in ("pay", "admin"):
+        site.cannot(holder, f"tls -k {peer}/members", "curl: (")
+    report = json.loads(site.shell("admin", f"{harness.OURS} diagnose -w json").stdout)
+    assert not {"peer-port", "certificate", "repair-login-missing"} & {each["id"] for each in report["findings"]}
+
+    # Another run replaces the permissions, also those from etcdctl, and keeps the credentials.
+    site.can("admin", "ctl user grant-role pay web; ctl role grant-permission pay read /a /z")
+    before = snapshot(site.directory)
+    site.team("pay", "--read", "/services/pay/")
+    assert snapshot(site.directory) == before
+    site.can("pay", "ctl get /services/pay/a")
+    for commands in ("ctl put /services/pay/a 1", "ctl get /config/a", "ctl get /services/web/a"):
+        site.cannot("pay", commands, DENIED)
+    site.assert_serves({"/services/pay/a": "2"})
+
+
+def test_removed_team_stays_locked_out(single, tmp_path):
+    single.bootstrap(1).team("pay", "--write", "/pay/")
+    old = tmp_path / "old"
+    shutil.copytree(single.directory, old)
+
+    def assert_locked_out():
+        single.cannot("pay", "ctl get /pay/a", "authentication failed", old)
+        single.cannot("pay", "v2 /keys/pay/", "401", old)
+        for commands in ("get /pay/a", "lease grant 60", "lease list", "member list"):
+            single.cannot("pay", f"unset ETCDCTL_USER; ETCDCTL_CERT={old}/pay.crt ETCDCTL_KEY={old}/pay.key "
+                          f"ctl {commands}", DENIED, old)
+    for _ in range(2):
+        single.team("pay", "--remove")
+    assert not list(single.directory.glob("pay.*"))
+    # The variables name the files of the directory, and curl needs them.
+    (old / "pay.env").write_text((old / "pay.env").read_text() + f"ETCDCTL_CERT={old}/pay.crt\n"
+                                 f"ETCDCTL_KEY={old}/pay.key\n")
+    assert_locked_out()
+    assert "the user pay~2" in single.team("pay", "--write", "/pay/")
+    single.can("pay", "ctl put /pay/a 1; v2 /keys/pay/a -XPUT -d value=1; unset ETCDCTL_USER; ctl get /pay/a")
+    assert_locked_out()
+    assert "removed" in single.setup("list", single.directory)
+
+
+def test_no_certificate_without_authentication(single):
+    single.bootstrap(1).assert_serves({})
+    single.can("admin", "ctl user add --no-password alice; ctl role add ops; ctl auth disable")
+    before = snapshot(single.directory)
+    for name, error in [("alice", "not from"), ("ops", "not from"), ("root", "reserved"), ("ca", "reserved")]:
+        single.team(name, "--read", "/a/", error=error)
+    single.team("pay", error="give either")
+    single.team("pai", "--remove", error="has no team")
+    assert snapshot(single.directory) == before
+    single.can("admin", "ctl auth disable")
+    single.team("pay", "--read", "/a/")
+    single.cannot("pay", "ctl put /a/b 1", DENIED)
+
+    # A cluster that has lost all data is not open to the teams.
+    single.members[0].kill()
+    shutil.rmtree(single.top / "m0/data")
+    single.start(0, flags=["--enable-v2"])
+    single.assert_serves({})
+    single.cannot("pay", "unset ETCDCTL_USER; ctl get /a/b", DENIED)
+    single.team("web", "--read", "/a/", error="ETCD_ENABLE_V2")
+    assert not list(single.directory.glob("web.*"))
+
+
+def test_renewal_under_load(site):
+    site.bootstrap().team("pay", "--write", "/pay/")
+    site.assert_serves({})
+    settings = site.top / "m0/etcd-swift.conf"
+    settings.write_text(settings.read_text().replace("10m", "1h") + '# mine\nETCD_LOG_LEVEL="warn"\n')
+    edited, old_file = settings.read_text(), shutil.copy(site.directory / "m0.tar", site.top)
+    context = ssl.create_default_context(cafile=site.directory / "ca.crt")
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    context.load_cert_chain(site.directory / "pay.crt", site.directory / "pay.key")
+    name, password = site.can("pay", "echo $ETCDCTL_USER").strip().split(":")
+    header = {"Authorization": "Basic " + base64.b64encode(f"{name}:{password}".encode()).decode()}
+    results, done = [], threading.Event()
+
+    def write():
+        while not done.is_set():
+            for member in site.members.values():
+                request = urllib.request.Request(f"{member.client}/v2/keys/pay/a", b"value=1", header, method="PUT")
+                try:
+                    results.append(urllib.request.urlopen(request, timeout=60, context=context).status)
+                except OSError as error:
+                    results.append(error)
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        site.setup("renew", site.directory)
+        assert site.setup("list", site.directory).count("NOT INSTALLED") == 6
+        for number in range(3):
+            site.install(number)
+            count = len(results)
+            harness.eventually(lambda: len(results) > count + 3, 30, "more writes")
+    finally:
+        done.set()
+        writer.join()
+    assert set(results) <= {200, 201}
+    listed = site.setup("list", site.directory)
+    assert listed.count("in use") == 6 and "NOT INSTALLED" not in listed
+    assert settings.read_text() == edited
+    site.install(0, old_file, error="is older than")
+    site.can("pay", "ctl put /pay/b 1")
+    site.assert_serves({"/pay/b": "1"})
+
+
+def test_install_keeps_the_identity_of_data(single, tmp_path):
+    single.bootstrap(1).assert_serves({})
+    single.setup("init", tmp_path / "other", f"m0={single.address(0)}", "m1=10.0.0.2")
+    before = snapshot(tmp_path / "m0")
+    single.install(0, tmp_path / "other/m0.tar", error="is for another cluster")
+    single.install(0, tmp_path / "other/m1.tar", error="is for m1")
+    single.install(0, single.directory / "admin.env", error="not a tar archive")
+    assert snapshot(tmp_path / "m0") == before
+    # Without the configuration, the data tells whose it is.
+    single.can("admin", "ctl put kept 1")
+    single.members[0].terminate()
+    shutil.rmtree(tmp_path / "m0/tls")
+    (tmp_path / "m0/etcd-swift.conf").unlink()
+    single.install(0, tmp_path / "other/m1.tar", error="has the data of m0")
+    single.install(0)
+    single.start(0)
+    single.assert_serves({"kept": "1"})
+
+
+def test_files_without_a_cluster(site, tmp_path):
+    before = snapshot(tmp_path)
+    site.setup("init", site.directory, "a=10.0.0.1", error="has the CAs of a cluster already")
+    site.setup("init", tmp_path, "a=10.0.0.1", error="is not empty")
+    site.setup("init", tmp_path / "new", "a=10.0.0.1", "b=10.0.0.1:2379", error="not an IP address")
+    site.setup("member", site.directory, f"m7={site.address(0)}", error="is the address of m0")
+    site.setup("install", site.directory / "m0.tar", "--to", site.directory, error="keys of the CAs")
+    site.setup("renew", tmp_path, error="not a directory that setup init has made")
+    assert snapshot(tmp_path) == before
+
+    # A failed check leaves the directory as it was.
+    (tmp_path / "m0").mkdir()
+    (tmp_path / "m0/etcd-swift.conf").write_text("ETCD_ELECTION_TIMEOUT=soon\n")
+    before = snapshot(tmp_path)
+    site.install(0, error="nothing was installed")
+    assert snapshot(tmp_path) == before
+
+    site.setup("member", site.directory, "m1=fd00::2,etcd.example.com")
+    site.install(1)
+    assert "m1=https://[fd00::2]:2380" in (tmp_path / "m1/etcd-swift.conf").read_text()
+    for option, value in [("-verify_hostname", "etcd.example.com"), ("-verify_ip", "fd00::2")]:
+        harness.run(["openssl", "verify", "-x509_strict", "-purpose", "sslserver", option, value,
+                     "-CAfile", site.directory / "ca.crt", tmp_path / "m1/tls/member.crt"], check=True)
+    secrets = [path for path, content in snapshot(tmp_path).items() if b"PRIVATE KEY" in content]
+    assert len(secrets) == 8 and {stat.S_IMODE(path.stat().st_mode) for path in secrets} == {0o600}
+    for name in ("ca.key", "peer-ca.key"):
+        key = (site.directory / name).read_bytes()
+        assert [path.name for path, content in snapshot(tmp_path).items() if key in content] == [name]
+
+
+@pytest.mark.long
+def test_team_before_the_cluster(site):
+    before = snapshot(site.directory)
+    site.team("pay", "--write", "/pay/", error="when setup install has run on all its machines")
+    assert snapshot(site.directory) == before
+    site.bootstrap().team("pay", "--write", "/pay/")
+    site.can("pay", "ctl put /pay/a 1")
+
+
+@pytest.mark.long
+def test_members_join_and_leave(site):
+    site.bootstrap().team("pay", "--write", "/pay/")
+    site.can("pay", "ctl put /pay/a 1")
+    site.setup("member", site.directory, f"m3={site.address(3)}")
+    site.install(3)
+    site.start(3)
+    site.assert_serves({"/pay/a": "1"})
+    assert site.address(3) in site.can("pay", "echo $ETCDCTL_ENDPOINTS")
+    site.setup("member", site.directory, "m3", "--remove", error="etcdctl member remove")
+    remove = "ctl member remove $(ctl member list | grep ', m3,' | cut -d, -f1)"
+    harness.eventually(lambda: site.shell("admin", remove).returncode == 0, 30, "the removal", pause=1)
+    site.members.pop(3).kill()
+    site.setup("member", site.directory, "m3", "--remove")
+    files = site.top / "m3/tls/member"
+    site.cannot("admin", f"ETCDCTL_CERT={files}.crt ETCDCTL_KEY={files}.key ctl get /pay/a", DENIED)
+    site.assert_serves({"/pay/a": "1"})
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("etcd", [v3_reference.ETCD34, v3_reference.ETCD35], ids=["3.4", "3.5"])
+def test_files_work_with_etcd(site, etcd):
+    if not os.path.exists(etcd):
+        pytest.skip(f"needs {etcd}")
+    for number in range(3):
+        site.install(number)
+        site.start(number, etcd)
+    harness.eventually(lambda: site.shell("admin", f"{etcd}ctl endpoint health").returncode == 0, 60, "etcd")
+    site.team("pay", "--write", "/pay/")
+    site.setup("renew", site.directory)
+    for number in range(3):
+        site.install(number)
+    assert site.setup("list", site.directory).count("in use") == 6
+    site.can("pay", f"{etcd}ctl put /pay/a 1; unset ETCDCTL_USER; {etcd}ctl get /pay/a")
+    site.cannot("pay", f"{etcd}ctl put /other 1", DENIED)
+    site.members[0].terminate()
+    site.start(0)
+    site.assert_serves({"/pay/a": "1"})

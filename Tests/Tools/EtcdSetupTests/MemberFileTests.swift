@@ -1,0 +1,123 @@
+//  The directory of `setup`, and the archives that it makes for the machines.
+
+import EtcdToolSupport
+import RuntimeCore
+import RuntimePosix
+import TestSupport
+import Testing
+import X509
+
+@testable import EtcdSetup
+
+/// Returns the archives of two members of a new cluster.
+private func archives() throws -> [[UInt8]] {
+    let temporary = TemporaryDirectory()
+    let places = try ["a=10.0.0.1,lb.example", "b=fd00::2"].map(MemberPlace.init)
+    _ = try SetupDirectory.create(temporary.path, members: places)
+    return try ["a", "b"].map { try PosixFileSystem().readToEnd("\(temporary.path)/\($0).tar") }
+}
+
+@Suite("Files of setup", .oneAtATime)
+struct MemberFileTests {
+    @Test("an archive returns its files")
+    func roundTrip() throws {
+        var random = RandomSource(seed: 1)
+        for _ in 0..<30 {
+            var files: [String: [UInt8]] = [:]
+            for number in 0..<Int.random(in: 1...4, using: &random) {
+                let count = [0, 1, 511, 512, 513].randomElement(using: &random)!
+                files["d/\(number)"] = (0..<count).map { _ in .random(in: 0...255, using: &random) }
+            }
+            #expect(try TarFile.files(in: TarFile.bytes(of: files, time: 1_800_000_000)) == files)
+        }
+    }
+
+    @Test("a damaged archive is refused, or has the same member and certificates")
+    func damage() throws {
+        let archive = try archives()[0]
+        let intact = try MemberFile(archive)
+        var random = RandomSource(seed: 2)
+        for _ in 0..<300 {
+            var damaged = archive
+            let place = Int.random(in: archive.indices, using: &random)
+            if Bool.random(using: &random) {
+                damaged.removeSubrange(place...)
+            } else {
+                damaged[place] = .random(in: 0...255, using: &random)
+            }
+            guard let file = try? MemberFile(damaged) else { continue }
+            #expect(file.settings.own == intact.settings.own)
+            #expect(try file.tlsFiles() == intact.tlsFiles())
+        }
+    }
+
+    @Test("an archive with other paths, settings or certificates is refused")
+    func foreignParts() throws {
+        let (own, sibling) = try { (try TarFile.files(in: $0[0]), try TarFile.files(in: $0[1])) }(
+            archives())
+        let stranger = try TarFile.files(in: archives()[0])
+        let settings = try #require(own["etcd-swift.conf"])
+        func pair(_ name: String, of files: [String: [UInt8]]) -> [String: [UInt8]] {
+            files.filter { $0.key.hasPrefix("tls/\(name).") }
+        }
+        let changes: [[String: [UInt8]]] = [
+            ["../etc/cron.d/x": []], ["/etc/passwd": []],
+            ["etcd-swift.conf": settings + "ETCD_DATA_DIR=/etc\n".utf8],
+            ["etcd-swift.conf": settings + "LD_PRELOAD=/x.so\n".utf8],
+            ["etcd-swift.conf": settings + "ETCD_CLIENT_CERT_AUTH=false\n".utf8],
+            ["etcd-swift.conf": settings + "ETCD_INITIAL_CLUSTER_TOKEN='$(id)'\n".utf8],
+            ["tls/member.key": try #require(sibling["tls/member.key"])],
+            pair("member", of: sibling), pair("peer", of: sibling), pair("peer", of: stranger),
+            pair("ca", of: stranger),
+        ]
+        for change in changes {
+            let archive = TarFile.bytes(of: own.merging(change) { $1 }, time: 0)
+            #expect(throws: ToolError.self, "\(change.keys)") { try MemberFile(archive) }
+        }
+        #expect(try MemberFile(TarFile.bytes(of: own, time: 0)).settings.own.name == "a")
+    }
+
+    @Test("certificates work with a clock that is an hour behind, and name a clock that is far off")
+    func clocks() throws {
+        let file = try MemberFile(archives()[0])
+        let now = CivilDate(SystemClock().now().wall).unixSeconds
+        try file.checkDates(now: now - 3_600)
+        for days in [-2, 366] {
+            let error = #expect(throws: ToolError.self) {
+                try file.checkDates(now: now + days * 86_400)
+            }
+            #expect(error?.message.contains("the clock of this machine") == true)
+        }
+    }
+
+    @Test("a renewal extends a CA that ends soon, and its old certificates stay valid")
+    func extendedAuthority() throws {
+        let temporary = TemporaryDirectory()
+        let now = CivilDate(SystemClock().now().wall).unixSeconds
+        let old = try SetupDirectory.create(temporary.path, members: [MemberPlace("a=h")]).authority
+        let short = try KeyPair(authority: "", extending: old, validity: now - 10...now + 86_400)
+        try PosixFileSystem().write(short.certificate.pem(), to: "\(temporary.path)/ca.crt")
+        let client = try short.issue(to: "pay", validity: now...now + 10)
+        let directory = try SetupDirectory(temporary.path)
+        try directory.issueToMembers()
+        try directory.commit()
+        let file = try MemberFile(PosixFileSystem().readToEnd("\(temporary.path)/a.tar"))
+        #expect(file.authority.end > file.member.certificate.end)
+        #expect(file.authority.subject == client.certificate.issuer)
+        #expect(
+            file.authority.publicKey.isValidSignature(
+                client.certificate.signature, for: client.certificate))
+    }
+
+    @Test("a set of files with one that cannot be written changes none")
+    func failedWrite() throws {
+        let temporary = TemporaryDirectory()
+        try PosixFileSystem().write([1], to: "\(temporary.path)/a")
+        var changes = FileSet()
+        changes.add("\(temporary.path)/a", [2])
+        changes.add("\(temporary.path)/missing/b", [2])
+        #expect(throws: ToolError.self) { try changes.commit() }
+        #expect(try PosixFileSystem().list(temporary.path) == ["a"])
+        #expect(try PosixFileSystem().readToEnd("\(temporary.path)/a") == [1])
+    }
+}
