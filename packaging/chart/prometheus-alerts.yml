@@ -182,6 +182,38 @@ groups:
           summary: "{{ $labels.instance }} cannot load one of its {{ $labels.side }} TLS files"
           action: "Correct the file that the member's log names; see tls.md."
 
+      - alert: EtcdCertificateExpiresSoon
+        expr: etcd_swift_tls_certificate_expiry_timestamp_seconds{job=~".*etcd.*"} - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            the certificate {{ $labels.name }} in {{ $labels.file }} on {{ $labels.instance }}
+            {{ if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}
+          action: "Renew the certificate; see tls.md#rotate-certificates."
+
+      - alert: EtcdCertificateAboutToExpire
+        expr: etcd_swift_tls_certificate_expiry_timestamp_seconds{job=~".*etcd.*"} - time() < 7 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            the certificate {{ $labels.name }} in {{ $labels.file }} on {{ $labels.instance }}
+            {{ if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}
+          action: "Renew the certificate now, or new connections fail; see tls.md#rotate-certificates."
+
+      # A gRPC client retries about every two minutes, so any failure on a client port counts if it repeats.
+      # Each run of diagnose fails up to three handshakes on a peer port, so that port has a threshold.
+      - alert: EtcdTLSHandshakesFailing
+        expr: >-
+          increase(etcd_swift_tls_handshake_failures_total{job=~".*etcd.*", side="client"}[5m]) > 0
+          or increase(etcd_swift_tls_handshake_failures_total{job=~".*etcd.*", side="peer"}[5m]) > 30
+          or label_replace(max without (member_id) (etcd_swift_peer_handshake_failing{job=~".*etcd.*"}) > 0,
+          "side", "peer", "", "")
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "TLS handshakes between {{ $labels.instance }} and a {{ $labels.side }} keep failing"
+          action: "Find the error in the log of that instance; see tls.md#if-a-certificate-is-rejected."
+
       - alert: EtcdV2KeysReadOnly
         expr: etcd_swift_v2_keys_writable{job=~".*etcd.*"} == 0
         for: 1h

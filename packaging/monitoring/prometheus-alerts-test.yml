@@ -302,3 +302,112 @@ tests:
             exp_annotations:
               summary: a has 75% of its file descriptors open
               action: Look for clients that leak connections, or raise the limit of open files.
+
+  - name: a certificate has 30 days left after five minutes
+    interval: 1m
+    input_series:
+      - series: >-
+          etcd_swift_tls_certificate_expiry_timestamp_seconds{job="etcd", instance="a",
+          file="ca.crt", name="ca", serial="01"}
+        values: "2592300x10"
+    alert_rule_test:
+      - {eval_time: 4m, alertname: EtcdCertificateExpiresSoon}
+      - eval_time: 6m
+        alertname: EtcdCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a, file: ca.crt, name: ca, serial: "01"}
+            exp_annotations:
+              summary: the certificate ca in ca.crt on a expires in 29d 23h 59m 0s
+              action: Renew the certificate; see tls.md#rotate-certificates.
+      - {eval_time: 6m, alertname: EtcdCertificateAboutToExpire}
+
+  - name: a certificate has 7 days left after five minutes, and is rotated
+    interval: 1m
+    input_series:
+      - series: >-
+          etcd_swift_tls_certificate_expiry_timestamp_seconds{job="etcd", instance="a",
+          file="ca.crt", name="ca", serial="01"}
+        values: "605100x7 stale"
+    alert_rule_test:
+      - {eval_time: 4m, alertname: EtcdCertificateAboutToExpire}
+      - eval_time: 6m
+        alertname: EtcdCertificateAboutToExpire
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: a, file: ca.crt, name: ca, serial: "01"}
+            exp_annotations:
+              summary: the certificate ca in ca.crt on a expires in 6d 23h 59m 0s
+              action: Renew the certificate now, or new connections fail; see tls.md#rotate-certificates.
+      - {eval_time: 8m, alertname: EtcdCertificateAboutToExpire}
+      - {eval_time: 8m, alertname: EtcdCertificateExpiresSoon}
+
+  - name: a certificate has expired
+    interval: 1m
+    input_series:
+      - series: >-
+          etcd_swift_tls_certificate_expiry_timestamp_seconds{job="etcd", instance="a",
+          file="ca.crt", name="ca", serial="01"}
+        values: "60x10"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: EtcdCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a, file: ca.crt, name: ca, serial: "01"}
+            exp_annotations:
+              summary: the certificate ca in ca.crt on a has expired
+              action: Renew the certificate; see tls.md#rotate-certificates.
+      - eval_time: 5m
+        alertname: EtcdCertificateAboutToExpire
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, instance: a, file: ca.crt, name: ca, serial: "01"}
+            exp_annotations:
+              summary: the certificate ca in ca.crt on a has expired
+              action: Renew the certificate now, or new connections fail; see tls.md#rotate-certificates.
+
+  - name: a rejected application retries every two to three minutes, until it gets a new certificate
+    interval: 1m
+    input_series:
+      - series: 'etcd_swift_tls_handshake_failures_total{job="etcd", instance="a", side="client"}'
+        values: "0 1 1 2 2 2 3 3 4 4 4 5 5 6 6 6 7x10"
+    alert_rule_test:
+      - {eval_time: 10m, alertname: EtcdTLSHandshakesFailing}
+      - eval_time: 15m
+        alertname: EtcdTLSHandshakesFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a, side: client}
+            exp_annotations:
+              summary: TLS handshakes between a and a client keep failing
+              action: Find the error in the log of that instance; see tls.md#if-a-certificate-is-rejected.
+      - {eval_time: 22m, alertname: EtcdTLSHandshakesFailing}
+
+  - name: diagnose runs every minute, and a client fails for a moment
+    interval: 1m
+    input_series:
+      - series: 'etcd_swift_tls_handshake_failures_total{job="etcd", instance="a", side="peer"}'
+        values: "0+3x30"
+      - series: 'etcd_swift_tls_handshake_failures_total{job="etcd", instance="a", side="client"}'
+        values: "0 0 50 100x27"
+    alert_rule_test:
+      - {eval_time: 4m, alertname: EtcdTLSHandshakesFailing}
+      - {eval_time: 13m, alertname: EtcdTLSHandshakesFailing}
+      - {eval_time: 30m, alertname: EtcdTLSHandshakesFailing}
+
+  - name: one member keeps rejecting a peer, and another cannot open new connections to its peers
+    interval: 1m
+    input_series:
+      - series: 'etcd_swift_tls_handshake_failures_total{job="etcd", instance="a", side="peer"}'
+        values: "0+60x20"
+      - {series: 'etcd_swift_peer_handshake_failing{job="etcd", instance="b", member_id="1"}', values: "1x20"}
+      - {series: 'etcd_swift_peer_handshake_failing{job="etcd", instance="b", member_id="3"}', values: "1x20"}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: EtcdTLSHandshakesFailing}
+      - eval_time: 15m
+        alertname: EtcdTLSHandshakesFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: a, side: peer}
+            exp_annotations:
+              summary: TLS handshakes between a and a peer keep failing
+              action: Find the error in the log of that instance; see tls.md#if-a-certificate-is-rejected.
+          - exp_labels: {severity: warning, job: etcd, instance: b, side: peer}
+            exp_annotations:
+              summary: TLS handshakes between b and a peer keep failing
+              action: Find the error in the log of that instance; see tls.md#if-a-certificate-is-rejected.
