@@ -20,7 +20,7 @@ FOLDERS = {
     "operations": "chromium libnss3-tools prometheus strace",
     "packages": "ccache debhelper debian-archive-keyring debootstrap dpkg-dev fakeroot iproute2 jq "
                 "man-db prometheus rpm systemd-container umoci",
-    "security": "chromium dnsmasq-base",
+    "security": "chromium dnsmasq-base prometheus",
     "v2": "nghttp2-client",
     "v3": "",
 }

@@ -1,4 +1,4 @@
-//  Tells the operator about certificates that expire, files that are invalid, and failed handshakes.
+//  Tells the operator about certificates that expire, invalid files, and failed handshakes.
 
 package import EtcdTLS
 package import Logging

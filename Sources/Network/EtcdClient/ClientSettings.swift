@@ -47,11 +47,14 @@ package struct ClientSettings: Sendable {
     }
 
     /// Reads the TLS files. All connections with these settings can share the result.
-    package func makeTLS() throws(TLSError) -> TLSContext {
+    package func makeTLS() throws(TLSError) -> TLSContext { try TLSContext(diallingTLS) }
+
+    /// The options of the context that `makeTLS` creates.
+    package var diallingTLS: TLSOptions {
         var options = tls
         options.dials = true
         options.dialledProtocols = ["h2"]
-        return try TLSContext(options)
+        return options
     }
 
     /// Returns whether the client may use an endpoint that a cluster has named. A client that was

@@ -86,8 +86,7 @@ package enum GRPCProxyCommand {
         let budget = MemoryBudget(AvailableMemory.shares())
         var cluster = try await self.cluster(options, logger)
         cluster.connection.budget = budget
-        cluster.tls.listsCertificates = true
-        let clusterTLS = try cluster.makeTLS()
+        let clusterTLS = try MemberTLS.context(cluster.diallingTLS, "cluster", logger)
         watch.add(clusterTLS, side: "cluster")
         let loops = EventLoops(count: EventLoops.suitableCount)
         var pageTLS = cluster.tls

@@ -53,8 +53,8 @@ enum CertificateList {
         return ResultTable.text(["holder", "kind", "serial", "valid until", "state"], rows)
     }
 
-    /// Returns when the certificate at a URL expires, which differs for each file of a member; `nil`
-    /// if the member does not respond.
+    /// Returns when the certificate at a URL expires, which differs for each file of a member;
+    /// `nil` if the member does not respond.
     static func presentedEnd(at url: String, _ options: TLSOptions) async -> Int? {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         return try? await CertificateSummary.presented(

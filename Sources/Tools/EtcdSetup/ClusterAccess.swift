@@ -19,7 +19,7 @@ struct ClusterAccess {
 
     private let settings: ClientSettings
     private let client: Client
-    private let memberUsers: [String]
+    private let record: SetupRecord
 
     /// Runs the steps, and retries them while the cluster is unavailable.
     static func run(_ directory: SetupDirectory, _ steps: (ClusterAccess) async throws -> Void)
@@ -31,9 +31,8 @@ struct ClusterAccess {
             let client = try Client(settings, loop: MultiThreadedEventLoopGroup.singleton.next())
             defer { client.close() }
             do {
-                let users = directory.record.members.map(\.user)
                 return try await steps(
-                    ClusterAccess(settings: settings, client: client, memberUsers: users))
+                    ClusterAccess(settings: settings, client: client, record: directory.record))
             } catch let status as GRPCStatus {
                 // A member that starts may have created its user since the last step.
                 if status.message.hasSuffix("already exists"), .now < deadline { continue }
@@ -54,7 +53,8 @@ struct ClusterAccess {
             : "Check the clocks, and with setup list that the members have valid certificates from "
                 + "\(directory.shown)."
         return ToolError(
-            "the cluster does not serve requests: \(status.message)\n\(advice) Then run this command again."
+            "the cluster does not serve requests: \(status.message)\n\(advice) "
+                + "Then run this command again."
         )
     }
 
@@ -65,22 +65,37 @@ struct ClusterAccess {
         try await client.call(request, timeout: Self.timeout)
     }
 
-    /// Enables authentication. Throws if a member opens the v2 keys in spite of it.
-    func requireAuthentication() async throws {
-        for user in [Self.root] + memberUsers { try await makeAdministrator(user) }
+    /// Gives the administrator and the members their users, deletes the retired users, which a
+    /// restore may have brought back, and enables authentication.
+    func secure() async throws(GRPCStatus) {
+        for user in [Self.root] + record.members.map(\.user) { try await makeAdministrator(user) }
+        for user in try await call(AuthUserListRequest()).users
+        where record.retiredUsers.contains(user) {
+            let name = String(user.prefix { $0 != "~" })
+            let hasRole = try await call(AuthUserGetRequest(name: user)).roles.contains(name)
+            try await delete(
+                user, role: hasRole && !record.teams.contains { $0.name == name } ? name : nil)
+            ToolOutput.write("deleted the user \(user.printable), who was removed earlier\n")
+        }
         try await call(AuthEnableRequest())
+    }
+
+    /// Throws if a member opens the v2 keys in spite of authentication.
+    func checkV2Keys() async throws {
         let pages = try ClientPages(settings, timeout: .seconds(2))
         defer { pages.close() }
         for endpoint in settings.endpoints {
-            let page = await pages.get("/metrics", at: endpoint).map { String(buffer: $0.body) }
-            guard
-                page?.utf8.split(separator: 10).contains(where: {
-                    $0.elementsEqual("etcd_swift_v2_keys_open 1".utf8)
-                }) == true
-            else { continue }
-            throw ToolError(
-                "\(endpoint) serves all v2 keys to every certificate; delete ETCD_ENABLE_V2 from its "
-                    + "settings, which the v2 API does not need, and restart it")
+            guard let page = await pages.get("/metrics", at: endpoint) else {
+                ToolOutput.writeError(
+                    "warning: \(endpoint) does not respond, and was not checked\n")
+                continue
+            }
+            let lines = page.body.readableBytesView.split(separator: UInt8(ascii: "\n"))
+            if lines.contains(where: { $0.elementsEqual("etcd_swift_v2_keys_open 1".utf8) }) {
+                throw ToolError(
+                    "\(endpoint) serves all v2 keys to every certificate; delete ETCD_ENABLE_V2 "
+                        + "from its settings, which the v2 API does not need, and restart it")
+            }
         }
     }
 
@@ -93,8 +108,13 @@ struct ClusterAccess {
         try await call(AuthUserGrantRoleRequest(user: user, role: Self.root))
     }
 
-    func deleteUsers(_ users: [String]) async throws(GRPCStatus) {
-        for user in try await call(AuthUserListRequest()).users where users.contains(user) {
+    /// Deletes a user and a role, as far as they exist. The role goes first, because only its user
+    /// shows that it is from `setup`.
+    func delete(_ user: String, role: String?) async throws(GRPCStatus) {
+        if let role, try await call(AuthRoleListRequest()).roles.contains(role) {
+            try await call(AuthRoleDeleteRequest(role: role))
+        }
+        if try await call(AuthUserListRequest()).users.contains(user) {
             try await call(AuthUserDeleteRequest(name: user))
         }
     }
@@ -104,7 +124,7 @@ struct ClusterAccess {
         if try await !call(AuthRoleListRequest()).roles.contains(role) {
             try await call(AuthRoleAddRequest(name: role))
         }
-        // A role can have one range twice, and revoking it removes both. The second round mends that.
+        // Revoking a range that a role has twice removes both. The second round mends that.
         for revokes in [true, false] {
             var present = try await call(AuthRoleGetRequest(role: role)).perm
             for permission in wanted where !present.contains(permission) {
@@ -132,6 +152,7 @@ struct ClusterAccess {
         }
         for other in roles where other != role {
             try await call(AuthUserRevokeRoleRequest(name: user, role: other))
+            ToolOutput.write("revoked the role \(other.printable) from \(user)\n")
         }
         do throws(GRPCStatus) {
             try await authenticate(user, password)

@@ -93,7 +93,7 @@ struct MemberPlace: Codable, Hashable, Sendable {
         // A name that ends with a number is a mistyped address.
         guard areValid, text.utf8.count <= 253, labels.last?.allSatisfy(isDigit) == false else {
             throw ToolError(
-                "\"\(text)\" is not an IP address or a host name; give it without a scheme or a port"
+                "\"\(text)\" is not an IP address or a host name; leave out any scheme or port"
             )
         }
         return labels.map { String(decoding: $0, as: UTF8.self).lowercased() }.joined(

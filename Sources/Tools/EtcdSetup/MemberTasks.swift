@@ -101,12 +101,13 @@ struct MemberTasks {
                     "\(name) is still a member of the cluster; first run: etcdctl member remove "
                         + String(live.id, radix: 16))
             }
-            try await cluster.deleteUsers(retired + [member?.user].compactMap(\.self))
+            try await cluster.secure()
+            if let member { try await cluster.delete(member.user, role: nil) }
         }
         if let member { directory.record.retiredUsers.append(member.user) }
         directory.record.members.removeAll { $0.place.name == name }
         directory.delete(["\(name).tar"])
-        return "\(name) is locked out of the client ports"
+        return "\(name) has no user any more; the new files lock it out of the peer ports, too"
     }
 
     private func installSteps(_ directory: SetupDirectory) -> String {

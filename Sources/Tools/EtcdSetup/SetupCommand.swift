@@ -63,7 +63,7 @@ package enum SetupCommand {
 
     private static let member: ToolCommand = command(
         "member DIR NAME=ADDRESS",
-        "Create the file for a further member, or for the replacement of the member with this name.",
+        "Create the file for a further member, or for the replacement of one with this name.",
         example: """
               # Add a fourth member
               etcd-swift setup member prod infra3=10.0.0.4

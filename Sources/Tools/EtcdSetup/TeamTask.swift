@@ -32,7 +32,7 @@ struct TeamTask {
         directory = try SetupDirectory(invocation.arguments[0])
     }
 
-    /// Returns the permissions for these paths. A path without a final slash stands for that key and
+    /// Returns the permissions for these paths. One without a final slash stands for that key and
     /// the keys below it, so that `/services/pay` does not include `/services/payroll`.
     static func permissions(read: [String], write: [String]) throws(ToolError) -> [Permission] {
         var kinds: [String: Permission.Kind] = [:]
@@ -43,7 +43,7 @@ struct TeamTask {
                 path.printable == path
             else {
                 throw ToolError(
-                    "\"\(path)\" is not one path, such as /services/pay/; repeat the flag for several"
+                    "\"\(path)\" is not one path, such as /config/; repeat the flag for several"
                 )
             }
             kinds[path] = kind
@@ -63,10 +63,9 @@ struct TeamTask {
 
     private func grant() async throws {
         try await ClusterAccess.run(directory) { cluster in
-            try await cluster.requireAuthentication()
+            try await cluster.secure()
+            try await cluster.checkV2Keys()
             let team = try await registeredTeam(cluster)
-            // A restore may have brought back the users of a removed team.
-            try await cluster.deleteUsers(directory.record.retiredUsers(name))
             try await cluster.setRole(name, to: permissions)
             try await cluster.setUser(team.user, password: team.password, role: name)
         }
@@ -80,22 +79,23 @@ struct TeamTask {
         directory.record.teams[place].hasCertificate = true
         try directory.commit()
         let rights = permissions.map { permission in
-            "  \(permission.permType == .read ? "read" : "read and write") "
-                + "\(permission.rangeEnd.isEmpty ? "the key" : "the keys below") \(permission.key.text)\n"
+            let keys = permission.rangeEnd.isEmpty ? "the key" : "the keys below"
+            let access = permission.permType == .read ? "read" : "read and write"
+            return "  \(access) \(keys) \(permission.key.text)\n"
         }
         ToolOutput.write(
             "authentication is enabled, and the user \(team.user) may only:\n\(rights.joined())"
-                + "give the team \(name).env, \(name).crt, \(name).key and ca.crt from \(directory.shown)\n"
-        )
+                + "give the team \(name).env, \(name).crt, \(name).key and ca.crt from "
+                + "\(directory.shown)\n")
     }
 
-    /// Records a new team before the cluster gets its user, so that another run can finish the work.
+    /// Records a new team before the cluster gets its user, so that another run can finish.
     private func registeredTeam(_ cluster: ClusterAccess) async throws -> SetupRecord.Team {
         if let known = knownTeam { return known }
         let user = directory.record.newUser(name)
         let hasUser = try await cluster.call(AuthUserListRequest()).users.contains(user)
         let hasRole = try await cluster.call(AuthRoleListRequest()).roles.contains(name)
-        if hasUser || hasRole && user == name {
+        if hasUser || hasRole {
             throw ToolError(
                 "the cluster has a \(hasUser ? "user" : "role") \(name) that is not from "
                     + "\(directory.shown); choose another name, or delete it with etcdctl")
@@ -112,14 +112,13 @@ struct TeamTask {
     }
 
     private func remove() async throws {
-        let users = directory.record.retiredUsers(name) + [knownTeam?.user].compactMap(\.self)
-        guard !users.isEmpty else { throw ToolError("\(directory.shown) has no team \(name)") }
+        guard knownTeam != nil || !directory.record.retiredUsers(name).isEmpty else {
+            throw ToolError("\(directory.shown) has no team \(name)")
+        }
         try await ClusterAccess.run(directory) { cluster in
-            try await cluster.deleteUsers(users)
-            if try await cluster.call(AuthRoleListRequest()).roles.contains(name) {
-                try await cluster.call(AuthRoleDeleteRequest(role: name))
-            }
-            try await cluster.requireAuthentication()
+            if let team = knownTeam { try await cluster.delete(team.user, role: name) }
+            try await cluster.secure()
+            try await cluster.checkV2Keys()
         }
         if let team = knownTeam {
             directory.record.retiredUsers.append(team.user)

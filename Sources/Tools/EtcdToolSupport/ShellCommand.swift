@@ -12,7 +12,8 @@ package struct ShellCommand: Sendable {
     /// Runs a line with `sh`. The caller must quote all text from outside.
     package init(line: String) {
         guard let pipe = popen(line, "re") else {
-            (output, hasSucceeded) = (String(cString: strerror(errno)), false)
+            output = String(cString: strerror(errno))
+            hasSucceeded = false
             return
         }
         output = String(decoding: Array(AnyIterator { UInt8(exactly: fgetc(pipe)) }), as: UTF8.self)

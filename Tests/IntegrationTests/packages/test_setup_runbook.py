@@ -81,8 +81,8 @@ def test_life_of_a_secure_cluster(site):
         first.do(block)
     report = first.shell(". prod/admin.env; etcd-swift diagnose --write-out=json || :")
     assert '"findings"' in report and not re.search("peer-port|certificate|login|v2-keys-open", report), report
-    assert first.shell("cd /etc/etcd-swift; stat -c '%U:%G %a' tls tls/*.key tls/ca.crt etcd-swift.conf").split("\n") == [
-        "root:etcd-swift 750", *["etcd-swift:etcd-swift 600"] * 2, *["root:etcd-swift 640"] * 2, ""]
+    modes = first.shell("cd /etc/etcd-swift; stat -c '%U:%G %a' tls tls/*.key tls/ca.crt etcd-swift.conf").splitlines()
+    assert modes == ["root:etcd-swift 750", *["etcd-swift:etcd-swift 600"] * 2, *["root:etcd-swift 640"] * 2]
     assert not re.search("(?m)^[^#]*PASSWORD", first.file(CONF).read_text())
     # systemd reads the team's file, too.
     assert "OK" in first.shell("systemd-run -P -p EnvironmentFile=/root/prod/pay.env etcdctl put /services/pay/a 1")
@@ -115,7 +115,7 @@ def test_life_of_a_secure_cluster(site):
 
     # A member with a corrupted WAL rejoins under a new ID.
     members[1].shell(f"""systemctl stop etcd-swift
-        head -c 64 /dev/urandom | dd of=$(ls {DATA}/member/wal/*.wal | head -n 1) bs=1 seek=2000 conv=notrunc
+        seq 30 | dd of=$(ls {DATA}/member/wal/*.wal | head -n 1) bs=1 seek=2000 conv=notrunc
         rm {DATA}/member/snap/db; systemctl start --no-block etcd-swift""")
     assert_cluster_recovered(members, writes)
     harness.eventually(lambda: "repaired the member" in members[1].log(400), 60, "the end of the repair", pause=1)

@@ -197,6 +197,7 @@ def test_metric_follows_a_rotation_but_not_an_invalid_file(launch, pki, tmp_path
         (tmp_path / "invalid").write_text("-----BEGIN CERTIFICATE-----\nAAAA\n")
         (tmp_path / "invalid").rename(files.cert)
     assert_state(invalid=1)
+    harness.eventually(lambda: f"cannot reload {side} TLS files" in process.log(), 10, "the cause in the log")
     pki.server.install(Files(tmp_path, "next", Issued("server", 700, pki.root)))
     pki.client.install(Files(tmp_path, "next", Organization("client", 800, pki.root)))
     pki.ca.install(Files(tmp_path, "next", pki.root, Authority("next root", 5000)))

@@ -13,6 +13,7 @@ import urllib.request
 
 import pytest
 
+import documents
 import harness
 import v3_reference
 from recovery import assert_recovered
@@ -22,7 +23,9 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no c
 
 
 def snapshot(directory):
-    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file() and "data" not in path.parts}
+    """Returns the files, without those that a running member writes."""
+    return {path: path.read_bytes() for path in directory.rglob("*")
+            if path.is_file() and not {"data", "log"} & set(path.relative_to(directory).parts)}
 
 
 class Site:
@@ -167,6 +170,15 @@ def test_removed_team_stays_locked_out(single, tmp_path):
     assert_locked_out()
     assert "removed" in single.setup("list", single.directory)
 
+    # A restore brings the user back, and a run for any team deletes it. Other roles stay.
+    single.team("pay", "--remove")
+    single.can("admin", "ctl user add --no-password pay; ctl role add pay; ctl user grant-role pay pay")
+    assert "deleted the user pay" in single.team("web", "--read", "/web/")
+    assert_locked_out()
+    single.can("admin", "ctl role add pay")
+    single.team("pay", "--remove")
+    single.team("pay", "--write", "/pay/", error="has a role pay that is not from")
+
 
 def test_no_certificate_without_authentication(single):
     single.bootstrap(1).assert_serves({})
@@ -245,6 +257,7 @@ def test_install_keeps_the_identity_of_data(single, tmp_path):
     single.can("admin", "ctl put kept 1")
     single.members[0].terminate()
     shutil.rmtree(tmp_path / "m0/tls")
+    single.install(0, tmp_path / "other/m0.tar", error="is for another cluster")
     (tmp_path / "m0/etcd-swift.conf").unlink()
     single.install(0, tmp_path / "other/m1.tar", error="has the data of m0")
     single.install(0)
@@ -275,11 +288,26 @@ def test_files_without_a_cluster(site, tmp_path):
     for option, value in [("-verify_hostname", "etcd.example.com"), ("-verify_ip", "fd00::2")]:
         harness.run(["openssl", "verify", "-x509_strict", "-purpose", "sslserver", option, value,
                      "-CAfile", site.directory / "ca.crt", tmp_path / "m1/tls/member.crt"], check=True)
+    harness.run(["openssl", "crl", "-inform", "DER", "-in", tmp_path / "m1/tls/peer.crl"], check=True)
     secrets = [path for path, content in snapshot(tmp_path).items() if b"PRIVATE KEY" in content]
     assert len(secrets) == 8 and {stat.S_IMODE(path.stat().st_mode) for path in secrets} == {0o600}
     for name in ("ca.key", "peer-ca.key"):
         key = (site.directory / name).read_bytes()
         assert [path.name for path, content in snapshot(tmp_path).items() if key in content] == [name]
+
+
+@pytest.mark.long
+def test_certificate_of_a_proxy(single, closing):
+    single.bootstrap(1).team("pay", "--write", "/pay/")
+    (single.top / "prod").symlink_to(single.directory)
+    single.can("admin", f"cd {single.top}; " + documents.NAMED["proxy-certificate"].commands)
+    address = f"127.0.0.1:{harness.free_port()}"
+    closing(harness.Member("proxy", directory=str(single.top))).start(command=[
+        "grpc-proxy", "start", "--listen-addr", address, "--endpoints", single.members[0].client,
+        "--cacert", "prod/ca.crt", "--cert", "proxy.crt", "--key", "proxy.key"])
+    through = f"unset ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY; ETCDCTL_ENDPOINTS={address}; ctl put /pay/a 1"
+    harness.eventually(lambda: single.shell("pay", through).returncode == 0, 30, "a write through the proxy")
+    single.cannot("admin", through, DENIED)
 
 
 @pytest.mark.long
@@ -306,6 +334,11 @@ def test_members_join_and_leave(site):
     site.members.pop(3).kill()
     site.setup("member", site.directory, "m3", "--remove")
     files = site.top / "m3/tls/member"
+    tls = site.top / "m3/tls"
+    peer = f"cd {tls}; curl -sS --cacert peer-ca.crt --cert peer.crt --key peer.key {site.members[0].peer}/members"
+    site.can("admin", peer)
+    site.install(0)
+    site.cannot("admin", peer, "curl: (")
     site.cannot("admin", f"ETCDCTL_CERT={files}.crt ETCDCTL_KEY={files}.key ctl get /pay/a", DENIED)
     site.assert_serves({"/pay/a": "1"})
 

@@ -68,7 +68,7 @@ struct MemberFileTests {
             ["etcd-swift.conf": settings + "ETCD_INITIAL_CLUSTER_TOKEN='$(id)'\n".utf8],
             ["tls/member.key": try #require(sibling["tls/member.key"])],
             pair("member", of: sibling), pair("peer", of: sibling), pair("peer", of: stranger),
-            pair("ca", of: stranger),
+            pair("ca", of: stranger), stranger.filter { $0.key == "tls/peer.crl" },
         ]
         for change in changes {
             let archive = TarFile.bytes(of: own.merging(change) { $1 }, time: 0)
@@ -107,6 +107,24 @@ struct MemberFileTests {
         #expect(
             file.authority.publicKey.isValidSignature(
                 client.certificate.signature, for: client.certificate))
+    }
+
+    @Test("a record of format 1 opens whole")
+    func format1() throws {
+        let temporary = TemporaryDirectory()
+        _ = try SetupDirectory.create(temporary.path, members: [MemberPlace("a=h")])
+        let text = """
+            {"format": 1, "token": "t", "retiredUsers": ["pay"],
+             "members": [{"place": {"name": "b", "hosts": ["fd00::1", "lb"]}, "user": "u"}],
+             "teams": [{"name": "pay", "user": "pay~2", "password": "p", "hasCertificate": true}],
+             "issued": [{"kind": "peer", "holder": "b", "user": "u", "serial": "7f00", "end": 9}]}
+            """
+        try PosixFileSystem().write(Array(text.utf8), to: "\(temporary.path)/setup.json")
+        let record = try SetupDirectory(temporary.path).record
+        #expect(record.token == "t" && record.retiredUsers == ["pay"])
+        #expect(try record.members.map(\.place) == [MemberPlace("b=fd00::1,lb")])
+        #expect(record.teams.map { "\($0.name) \($0.user):\($0.password)" } == ["pay pay~2:p"])
+        #expect(record.issued.map(\.serialBytes) == [[0x7F, 0]] && record.issued[0].end == 9)
     }
 
     @Test("a set of files with one that cannot be written changes none")

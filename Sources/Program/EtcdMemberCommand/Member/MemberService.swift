@@ -35,7 +35,6 @@ final class MemberService: Sendable {
     private let config: ServerConfig
     private let parts: MemberComponents
     private let lossWait: LossWait
-    /// `nil` without a root password.
     private let authSetup: AuthSetup
     private let wiring: RoleWiring
     private let listeners: MemberListeners

@@ -16,7 +16,7 @@ struct KeyPair {
     static let leadSeconds: Int = daySeconds
 
     let certificate: Certificate
-    private let key: P256.Signing.PrivateKey
+    let key: P256.Signing.PrivateKey
 
     /// Reads a pair from PEM.
     ///
@@ -69,7 +69,7 @@ struct KeyPair {
 
     /// Creates a new key, and signs its certificate with this CA.
     ///
-    /// - Parameter hosts: the names of a server; empty for a certificate that only a client can use.
+    /// - Parameter hosts: the names of a server; empty for the certificate of a client.
     func issue(to name: String, hosts: [String] = [], validity: ClosedRange<Int>) throws -> KeyPair
     {
         let key = P256.Signing.PrivateKey()

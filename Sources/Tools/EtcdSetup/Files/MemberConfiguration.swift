@@ -46,6 +46,7 @@ struct MemberConfiguration {
             ("ETCD_PEER_KEY_FILE", "\(paths.tls)/peer.key", .always),
             ("ETCD_PEER_TRUSTED_CA_FILE", "\(paths.tls)/peer-ca.crt", .always),
             ("ETCD_PEER_CLIENT_CERT_AUTH", "true", .always),
+            ("ETCD_PEER_CRL_FILE", "\(paths.tls)/peer.crl", .always),
             ("ETCD_AUTO_COMPACTION_MODE", "quota", .ifMissing),
             ("ETCD_AUTO_COMPACTION_RETENTION", "10m", .ifMissing),
         ]

@@ -9,7 +9,7 @@ import X509
 struct MemberFile {
     static let settingsName: String = "etcd-swift.conf"
     static let tlsNames: [String] = [
-        "ca.crt", "peer-ca.crt", "member.key", "member.crt", "peer.key", "peer.crt",
+        "ca.crt", "peer-ca.crt", "member.key", "member.crt", "peer.key", "peer.crt", "peer.crl",
     ]
 
     let settings: MemberConfiguration
@@ -17,13 +17,15 @@ struct MemberFile {
     let peerAuthority: Certificate
     let member: KeyPair
     let peer: KeyPair
+    /// The revocation list with the peer certificates of removed members.
+    let revoked: [UInt8]
 
     /// The TLS files, by the names in `tlsNames`.
     func tlsFiles() throws -> [String: [UInt8]] {
         [
             "ca.crt": try authority.pem(), "peer-ca.crt": try peerAuthority.pem(),
             "member.key": member.keyPEM, "member.crt": try member.certificate.pem(),
-            "peer.key": peer.keyPEM, "peer.crt": try peer.certificate.pem(),
+            "peer.key": peer.keyPEM, "peer.crt": try peer.certificate.pem(), "peer.crl": revoked,
         ]
     }
 
@@ -59,6 +61,10 @@ extension MemberFile {
         peerAuthority = try Certificate.all(in: file("tls/peer-ca.crt"), name: "tls/peer-ca.crt")[0]
         member = try pair("tls/member")
         peer = try pair("tls/peer")
+        revoked = try file("tls/peer.crl")
+        guard peerAuthority.hasSigned(revocationList: revoked) else {
+            throw ToolError("tls/peer.crl is not from tls/peer-ca.crt")
+        }
         let own = settings.own
         let user = member.certificate.commonName.split(separator: "~").prefix(2)
         let areSigned = [(member, authority), (peer, peerAuthority)].allSatisfy { pair, signer in
@@ -76,17 +82,18 @@ extension MemberFile {
 
     /// Throws unless all certificates are valid at this time.
     func checkDates(now: Int) throws(ToolError) {
-        let clock = "the clock of this machine shows \(CivilDate(unixSeconds: now).text())"
+        func text(_ time: Int) -> String { CivilDate(unixSeconds: time).text() }
+        let clock = "the clock of this machine shows \(text(now))"
         for certificate in [member.certificate, peer.certificate, authority, peerAuthority] {
             if now < certificate.start {
                 throw ToolError(
-                    "the certificates are valid from \(CivilDate(unixSeconds: certificate.start).text()), "
-                        + "but \(clock); correct the wrong clock")
+                    "the certificates are valid from \(text(certificate.start)), but \(clock); "
+                        + "correct the wrong clock")
             }
             if now > certificate.end {
                 throw ToolError(
-                    "the certificates have expired at \(CivilDate(unixSeconds: certificate.end).text()), "
-                        + "and \(clock); if that is right, make new ones with setup renew")
+                    "the certificates have expired at \(text(certificate.end)), and \(clock); if "
+                        + "that is right, make new ones with setup renew")
             }
         }
     }

@@ -126,6 +126,11 @@ final class SetupDirectory {
     /// Makes a new file for each machine, with the current list of members.
     func issueToMembers() throws {
         let validity = try validity()
+        let serials = record.issued.filter {
+            $0.kind == .peer && record.retiredUsers.contains($0.user)
+        }
+        let revoked = try peerAuthority.revocationList(
+            of: serials.map(\.serialBytes), at: validity.lowerBound)
         for member in record.members {
             let place = member.place
             let hosts =
@@ -136,7 +141,8 @@ final class SetupDirectory {
                     own: place, members: record.members.map(\.place), token: record.token),
                 authority: authority.certificate, peerAuthority: peerAuthority.certificate,
                 member: try authority.issue(to: member.user, hosts: hosts, validity: validity),
-                peer: try peerAuthority.issue(to: place.name, hosts: hosts, validity: validity))
+                peer: try peerAuthority.issue(to: place.name, hosts: hosts, validity: validity),
+                revoked: revoked)
             note(file.member, .member, place.name, user: member.user)
             note(file.peer, .peer, place.name, user: member.user)
             changes.add("\(path)/\(place.name).tar", try file.bytes())

@@ -29,6 +29,10 @@ struct SetupRecord: Codable {
         let serial: String
         /// The last second of its validity, in seconds since 1970.
         let end: Int
+
+        var serialBytes: [UInt8] {
+            serial.matches(of: /../).compactMap { UInt8($0.output, radix: 16) }
+        }
     }
 
     var format: Int = currentFormat

@@ -71,14 +71,13 @@ struct Installation {
         try isUpdate ? checkUpdate() : checkConflicts()
         try write(isUpdate: isUpdate)
         let certificate = file.member.certificate
-        ToolOutput.write(
-            "installed \(own.name), with certificates until \(CivilDate(unixSeconds: certificate.end).text())\n"
-        )
+        let end = CivilDate(unixSeconds: certificate.end).text()
+        ToolOutput.write("installed \(own.name), with certificates until \(end)\n")
         let lag = certificate.start + KeyPair.leadSeconds - now
         if lag >= 60 {
             ToolOutput.writeError(
-                "warning: this machine's clock is at least \(lag / 60) min behind the one that made "
-                    + "\(fileName.printable); synchronize the clocks\n")
+                "warning: this machine's clock is at least \(lag / 60) min behind the one that "
+                    + "made \(fileName.printable); synchronize the clocks\n")
         }
         guard target.service != nil else {
             return ToolOutput.write(startAdvice(place, isUpdate: isUpdate))
@@ -100,24 +99,19 @@ struct Installation {
 
     // MARK: Checks
 
-    /// Throws unless the data is that of this member, on a machine that has lost its configuration.
+    /// Throws unless the data is that of this member, on a machine that has lost its certificates.
     private func checkIdentity(of data: DataDirectory, hasAuthority: Bool) throws(ToolError) {
-        let stored = hasAuthority ? nil : data.storedIdentity()
-        if stored?.name == own.name, stored?.peerURLs == [own.peerURL] { return }
+        let configured = before["ETCD_INITIAL_ADVERTISE_PEER_URLS"]
+        let stored = configured == nil ? data.storedIdentity() : nil
         let name = stored?.name ?? before["ETCD_NAME"] ?? "default"
-        let url =
-            stored?.peerURLs.first ?? before["ETCD_INITIAL_ADVERTISE_PEER_URLS"] ?? "localhost"
-        if !hasAuthority, stored == nil, name == own.name, url == own.peerURL,
-            before["ETCD_INITIAL_CLUSTER_TOKEN"] == file.settings.token
-        {
-            return
-        }
-        let other =
-            name == own.name && url == own.peerURL
-            ? "another cluster" : "\(own.name) at \(own.peerURL)"
+        let url = stored?.peerURLs.joined(separator: ",") ?? configured ?? "localhost"
+        let isSamePlace = name == own.name && url == own.peerURL
+        let hasToken = before["ETCD_INITIAL_CLUSTER_TOKEN"] == file.settings.token
+        if isSamePlace, !hasAuthority, configured == nil || hasToken { return }
+        let other = isSamePlace ? "another cluster" : "\(own.name) at \(own.peerURL)"
         throw ToolError(
-            "\(data.root) has the data of \(name) at \(url), but \(fileName) is for \(other); nothing "
-                + "was changed. Take the right file, or see cluster.md#if-install-refuses")
+            "\(data.root) has the data of \(name) at \(url), but \(fileName) is for \(other); "
+                + "nothing was changed. Take the right file, or see cluster.md#if-install-refuses")
     }
 
     private func checkAddress() throws {
@@ -158,8 +152,8 @@ struct Installation {
         for setting in file.settings.assignments(in: target.paths)
         where setting.occasion == .always && before[setting.key] != setting.value {
             throw ToolError(
-                "the member's \(setting.key) is not \"\(setting.value)\"; set it, restart the member, "
-                    + "and run this command again")
+                "the member's \(setting.key) is not \"\(setting.value)\"; set it, restart the "
+                    + "member, and run this command again")
         }
     }
 
@@ -189,8 +183,8 @@ struct Installation {
             }
             // The operator may have added CAs, which clients depend on.
             let keys = [file.authority.publicKey, file.peerAuthority.publicKey]
-            for other in try certificates(path)
-            where isUpdate && name.hasSuffix("ca.crt") && !keys.contains(other.publicKey) {
+            let present = isUpdate && name.hasSuffix("ca.crt") ? try certificates(path) : []
+            for other in present where !keys.contains(other.publicKey) {
                 content += try other.pem()
             }
             changes.add(path, content, mode: 0o640, owner: target.publicOwner)
@@ -223,10 +217,15 @@ struct Installation {
     private func startAdvice(_ directory: String, isUpdate: Bool) -> String {
         let settings = "--config-file \(target.settingsFile.shellWord)"
         let user = "\(target.owner?.user ?? geteuid()):\(target.owner?.group ?? getegid())"
-        let mount = "type=bind,src=\(directory),dst=\(directory)"
+        // Docker reads the fields of a mount as CSV.
+        let fields = ["src=\(directory)", "dst=\(directory)"].map { field in
+            field.contains(where: ",\"".contains)
+                ? "\"\(field.replacing("\"", with: "\"\""))\"" : field
+        }
+        let mount = "type=bind," + fields.joined(separator: ",")
         return (isUpdate ? "a running member uses them for new connections; otherwise, " : "")
             + "start the member at \(own.address) with one of:\n  \(program) \(settings)\n"
-            + "  docker run -d --name \(own.name) --restart unless-stopped --network host --user \(user) "
-            + "--mount \(mount.shellWord) etcd-swift \(settings)\n"
+            + "  docker run -d --name \(own.name) --restart unless-stopped --network host "
+            + "--user \(user) --mount \(mount.shellWord) etcd-swift \(settings)\n"
     }
 }

@@ -75,14 +75,18 @@ struct ServiceControl {
             {
                 return ToolOutput.write("\(own.name) has started, and waits for \(absent)\n")
             }
-            guard isLate else { continue }
-            guard let situation = wait?.situation else {
+            if .now > start + Self.waitingTime, wait?.situation == .wrongSettings,
+                wait?.activity == .forming
+            {
                 return ToolOutput.write(
-                    "\(own.name) has started, but does not serve yet: \(reason)\n")
+                    "\(own.name) has started, and waits until all machines have installed their "
+                        + "newest file: \(reason)\n")
             }
-            throw ToolError(
-                "\(own.name) runs, but cannot serve: \(reason); see troubleshooting.md#\(situation.rawValue)"
-            )
+            guard isLate else { continue }
+            let advice =
+                wait?.situation.map { "see troubleshooting.md#\($0.rawValue)" }
+                ?? "run this command again to wait longer"
+            throw ToolError("\(own.name) runs, but does not serve yet: \(reason); \(advice)")
         }
     }
 
