@@ -2,6 +2,7 @@
 
 import EtcdClient
 import EtcdHTTPClient
+import EtcdProto
 import EtcdTLS
 import EtcdToolSupport
 import NIOCore
@@ -21,8 +22,17 @@ enum CertificateList {
             }
             return await group.reduce(into: [String: Int]()) { $0[$1.0] = $1.1 }
         }
+        // A restore brings back the users of its backup.
+        var users: [String] = []
+        if !record.retiredUsers.isEmpty, !presented.isEmpty {
+            try? await ClusterAccess.run(directory) {
+                users = try await $0.call(AuthUserListRequest()).users
+            }
+        }
         func state(of issued: SetupRecord.Issued, isNewest: Bool) -> String {
-            if record.retiredUsers.contains(issued.user) { return "removed" }
+            if record.retiredUsers.contains(issued.user) {
+                return users.contains(issued.user) ? "REMOVE AGAIN" : "removed"
+            }
             let place = record.members.first { $0.user == issued.user }?.place
             // A member installs both its certificates together, and they expire together.
             let end = place.flatMap { presented[$0.clientURL] }

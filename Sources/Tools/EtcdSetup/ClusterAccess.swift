@@ -49,7 +49,8 @@ struct ClusterAccess {
     {
         let advice =
             TLSFailure.Cause(of: status.message) == nil
-            ? "A new cluster serves when setup install has run on all its machines."
+            ? "It needs a quorum, and a new cluster serves when setup install has run on all its "
+                + "machines; see cluster.md#if-the-cluster-does-not-serve."
             : "Check the clocks, and with setup list that the members have valid certificates from "
                 + "\(directory.shown)."
         return ToolError(
@@ -67,7 +68,16 @@ struct ClusterAccess {
 
     /// Gives the administrator and the members their users, deletes the retired users, which a
     /// restore may have brought back, and enables authentication.
-    func secure() async throws(GRPCStatus) {
+    func secure() async throws {
+        let known = record.teams.map(\.user) + record.members.map(\.user) + record.retiredUsers
+        for user in try await call(AuthUserListRequest()).users where !known.contains(user) {
+            guard let base = user.wholeMatch(of: /(.+)~\d+/)?.1, known.contains(String(base)) else {
+                continue
+            }
+            throw ToolError(
+                "the cluster has the user \(user), which this directory does not know; it is an "
+                    + "old copy, so use the newest one")
+        }
         for user in [Self.root] + record.members.map(\.user) { try await makeAdministrator(user) }
         for user in try await call(AuthUserListRequest()).users
         where record.retiredUsers.contains(user) {
@@ -91,10 +101,16 @@ struct ClusterAccess {
                 continue
             }
             let lines = page.body.readableBytesView.split(separator: UInt8(ascii: "\n"))
-            if lines.contains(where: { $0.elementsEqual("etcd_swift_v2_keys_open 1".utf8) }) {
+            let gauge = lines.first { $0.starts(with: "etcd_swift_v2_keys_open ".utf8) }
+            // etcd has no such metric. Our members would report the request as a client's mistake.
+            let isOpen =
+                if let gauge { gauge.last == UInt8(ascii: "1") } else {
+                    await pages.get("/v2/keys/", at: endpoint)?.status == 200
+                }
+            if isOpen {
                 throw ToolError(
                     "\(endpoint) serves all v2 keys to every certificate; delete ETCD_ENABLE_V2 "
-                        + "from its settings, which the v2 API does not need, and restart it")
+                        + "from its settings, and restart it. etcd-swift serves v2 without it")
             }
         }
     }
@@ -145,6 +161,9 @@ struct ClusterAccess {
     func setUser(_ user: String, password: String, role: String) async throws(GRPCStatus) {
         if try await !call(AuthUserListRequest()).users.contains(user) {
             try await call(AuthUserAddRequest(name: user, password: password))
+            if record.teams.contains(where: { $0.user == user && $0.hasCertificate }) {
+                ToolOutput.write("the user \(user) was missing; its old files work again\n")
+            }
         }
         let roles = try await call(AuthUserGetRequest(name: user)).roles
         if !roles.contains(role) {

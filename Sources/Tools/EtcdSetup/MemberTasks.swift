@@ -107,7 +107,7 @@ struct MemberTasks {
         if let member { directory.record.retiredUsers.append(member.user) }
         directory.record.members.removeAll { $0.place.name == name }
         directory.delete(["\(name).tar"])
-        return "\(name) has no user any more; the new files lock it out of the peer ports, too"
+        return "\(name) has no user any more; the new files revoke its certificates"
     }
 
     private func installSteps(_ directory: SetupDirectory) -> String {

@@ -116,8 +116,8 @@ struct TeamTask {
             throw ToolError("\(directory.shown) has no team \(name)")
         }
         try await ClusterAccess.run(directory) { cluster in
-            if let team = knownTeam { try await cluster.delete(team.user, role: name) }
             try await cluster.secure()
+            if let team = knownTeam { try await cluster.delete(team.user, role: name) }
             try await cluster.checkV2Keys()
         }
         if let team = knownTeam {

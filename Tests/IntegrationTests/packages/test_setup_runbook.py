@@ -11,7 +11,7 @@ import documents
 import harness
 import image_engine
 import package_tools
-from machine import ADDRESSES, BLOCKS, Machine, Writer, assert_cluster_recovered
+from machine import ADDRESSES, BLOCKS, Machine, Writer, assert_cluster_recovered, only
 from package_tools import CONF, DATA
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="packages are made of our program only")
@@ -47,7 +47,7 @@ class Site:
 
     def assert_refused(self, machine, name, error):
         self.copy(machine, name)
-        state = "cat /etc/etcd-swift/*.conf /etc/etcd-swift/tls/* || :; systemctl show -p MainPID etcd-swift"
+        state = "cat /etc/etcd-swift/*.conf /etc/etcd-swift/tls/* | sha1sum; systemctl show -p MainPID etcd-swift"
         before = machine.shell(state)
         done = machine.attempt(f"etcd-swift setup install {name}.tar")
         assert done.returncode == 1 and error in done.stderr, done
@@ -163,4 +163,10 @@ def test_mistakes_and_a_fourth_member(site):
     site.assert_refused(fourth, "infra3", "has the data of default")
     fourth.shell(f"systemctl stop etcd-swift; mv {DATA}/member ~")
     assert "infra3 serves clients" in site.install(fourth)
+    fourth.ask(f"{only(fourth)} etcdctl put voter 1")
     assert_cluster_recovered([*members, fourth], {})
+
+    # A member that ends at its startup is an error, with the cause from its log.
+    fourth.shell(f"""systemctl stop etcd-swift; echo 'ETCD_LISTEN_METRICS_URLS="http://10.0.0.99:2381"' >> {CONF}""")
+    done = fourth.attempt("etcd-swift setup install infra3.tar")
+    assert done.returncode == 1 and "10.0.0.99:2381: bind" in done.stderr, done

@@ -63,7 +63,7 @@ class Site:
         lines = (line.replace('"', "").split("=", 1) for line in settings.read_text().splitlines())
         member.environment = {key: value for key, value in lines if "COMPACTION" not in key}
         member.environment["ETCD_INITIAL_CLUSTER_STATE"], member.has_v2 = "new", False
-        return member.start(command=[])
+        return member.start(command=list(flags))
 
     def bootstrap(self, count=3):
         for number in range(count):
@@ -151,6 +151,7 @@ def test_removed_team_stays_locked_out(single, tmp_path):
     single.bootstrap(1).team("pay", "--write", "/pay/")
     old = tmp_path / "old"
     shutil.copytree(single.directory, old)
+    stale = shutil.copytree(old, tmp_path / "stale")
 
     def assert_locked_out():
         single.cannot("pay", "ctl get /pay/a", "authentication failed", old)
@@ -169,10 +170,13 @@ def test_removed_team_stays_locked_out(single, tmp_path):
     single.can("pay", "ctl put /pay/a 1; v2 /keys/pay/a -XPUT -d value=1; unset ETCDCTL_USER; ctl get /pay/a")
     assert_locked_out()
     assert "removed" in single.setup("list", single.directory)
+    for words in (["--write", "/pay/"], ["--remove"]):
+        single.setup("team", stale, "pay", *words, error="it is an old copy")
 
     # A restore brings the user back, and a run for any team deletes it. Other roles stay.
     single.team("pay", "--remove")
     single.can("admin", "ctl user add --no-password pay; ctl role add pay; ctl user grant-role pay pay")
+    assert "REMOVE AGAIN" in single.setup("list", single.directory)
     assert "deleted the user pay" in single.team("web", "--read", "/web/")
     assert_locked_out()
     single.can("admin", "ctl role add pay")
@@ -333,13 +337,14 @@ def test_members_join_and_leave(site):
     harness.eventually(lambda: site.shell("admin", remove).returncode == 0, 30, "the removal", pause=1)
     site.members.pop(3).kill()
     site.setup("member", site.directory, "m3", "--remove")
-    files = site.top / "m3/tls/member"
-    tls = site.top / "m3/tls"
-    peer = f"cd {tls}; curl -sS --cacert peer-ca.crt --cert peer.crt --key peer.key {site.members[0].peer}/members"
-    site.can("admin", peer)
+    curl = f"cd {site.top}/m3/tls; curl -sS "
+    calls = [curl + f"--cacert peer-ca.crt --cert peer.crt --key peer.key {site.members[0].peer}/members",
+             curl + f"--cacert ca.crt --cert member.crt --key member.key {site.members[0].client}/version"]
+    site.cannot("admin", f"cd {site.top}/m3/tls; ETCDCTL_CERT=member.crt ETCDCTL_KEY=member.key ctl get /pay/a", DENIED)
+    site.can("admin", "; ".join(calls))
     site.install(0)
-    site.cannot("admin", peer, "curl: (")
-    site.cannot("admin", f"ETCDCTL_CERT={files}.crt ETCDCTL_KEY={files}.key ctl get /pay/a", DENIED)
+    for call in calls:
+        site.cannot("admin", call, "curl: (")
     site.assert_serves({"/pay/a": "1"})
 
 
@@ -359,6 +364,10 @@ def test_files_work_with_etcd(site, etcd):
     assert site.setup("list", site.directory).count("in use") == 6
     site.can("pay", f"{etcd}ctl put /pay/a 1; unset ETCDCTL_USER; {etcd}ctl get /pay/a")
     site.cannot("pay", f"{etcd}ctl put /other 1", DENIED)
+    site.members[0].terminate()
+    site.start(0, etcd, ["--enable-v2"])
+    harness.eventually(lambda: site.shell("admin", "v2 /keys/").returncode == 0, 60, "the v2 API of etcd")
+    site.team("web", "--write", "/web/", error="serves all v2 keys")
     site.members[0].terminate()
     site.start(0)
     site.assert_serves({"/pay/a": "1"})

@@ -125,6 +125,7 @@ extension Diagnosis {
                             ? "expires within a day" : "expires in \(counted(left / day, "day"))"),
                 evidence: "valid until \(end), found at "
                     + found.map(\.place).joined(separator: ", "),
+                step: "renew it; see tls.md#rotate-certificates",
                 next: .shell("\(source) -noout -issuer -dates"))
         }
     }

@@ -1,4 +1,4 @@
-//  The revocation list of the peer CA (RFC 5280, 5.1), for which swift-certificates has no type.
+//  The revocation list of a CA (RFC 5280, 5.1), for which swift-certificates has no type.
 
 import Crypto
 import RuntimeCore

@@ -42,6 +42,7 @@ struct MemberConfiguration {
             ("ETCD_KEY_FILE", "\(paths.tls)/member.key", .always),
             ("ETCD_TRUSTED_CA_FILE", "\(paths.tls)/ca.crt", .always),
             ("ETCD_CLIENT_CERT_AUTH", "true", .always),
+            ("ETCD_CLIENT_CRL_FILE", "\(paths.tls)/client.crl", .ifMissing),
             ("ETCD_PEER_CERT_FILE", "\(paths.tls)/peer.crt", .always),
             ("ETCD_PEER_KEY_FILE", "\(paths.tls)/peer.key", .always),
             ("ETCD_PEER_TRUSTED_CA_FILE", "\(paths.tls)/peer-ca.crt", .always),

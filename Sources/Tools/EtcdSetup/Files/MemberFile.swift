@@ -9,7 +9,8 @@ import X509
 struct MemberFile {
     static let settingsName: String = "etcd-swift.conf"
     static let tlsNames: [String] = [
-        "ca.crt", "peer-ca.crt", "member.key", "member.crt", "peer.key", "peer.crt", "peer.crl",
+        "ca.crt", "peer-ca.crt", "member.key", "member.crt", "peer.key", "peer.crt", "client.crl",
+        "peer.crl",
     ]
 
     let settings: MemberConfiguration
@@ -17,15 +18,17 @@ struct MemberFile {
     let peerAuthority: Certificate
     let member: KeyPair
     let peer: KeyPair
-    /// The revocation list with the peer certificates of removed members.
-    let revoked: [UInt8]
+    /// The revocation lists with the certificates of removed members and teams. Unlike the deletion
+    /// of a user, they outlast a restore.
+    let revoked: (clients: [UInt8], peers: [UInt8])
 
     /// The TLS files, by the names in `tlsNames`.
     func tlsFiles() throws -> [String: [UInt8]] {
         [
             "ca.crt": try authority.pem(), "peer-ca.crt": try peerAuthority.pem(),
             "member.key": member.keyPEM, "member.crt": try member.certificate.pem(),
-            "peer.key": peer.keyPEM, "peer.crt": try peer.certificate.pem(), "peer.crl": revoked,
+            "peer.key": peer.keyPEM, "peer.crt": try peer.certificate.pem(),
+            "client.crl": revoked.clients, "peer.crl": revoked.peers,
         ]
     }
 
@@ -61,10 +64,10 @@ extension MemberFile {
         peerAuthority = try Certificate.all(in: file("tls/peer-ca.crt"), name: "tls/peer-ca.crt")[0]
         member = try pair("tls/member")
         peer = try pair("tls/peer")
-        revoked = try file("tls/peer.crl")
-        guard peerAuthority.hasSigned(revocationList: revoked) else {
-            throw ToolError("tls/peer.crl is not from tls/peer-ca.crt")
-        }
+        revoked = (try file("tls/client.crl"), try file("tls/peer.crl"))
+        guard authority.hasSigned(revocationList: revoked.clients),
+            peerAuthority.hasSigned(revocationList: revoked.peers)
+        else { throw ToolError("its revocation lists are not from its CAs") }
         let own = settings.own
         let user = member.certificate.commonName.split(separator: "~").prefix(2)
         let areSigned = [(member, authority), (peer, peerAuthority)].allSatisfy { pair, signer in

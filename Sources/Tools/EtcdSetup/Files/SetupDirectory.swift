@@ -126,11 +126,16 @@ final class SetupDirectory {
     /// Makes a new file for each machine, with the current list of members.
     func issueToMembers() throws {
         let validity = try validity()
-        let serials = record.issued.filter {
-            $0.kind == .peer && record.retiredUsers.contains($0.user)
+        func list(of signer: KeyPair, forPeers: Bool) throws -> [UInt8] {
+            let retired = record.issued.filter {
+                ($0.kind == .peer) == forPeers && record.retiredUsers.contains($0.user)
+            }
+            return try signer.revocationList(
+                of: retired.map(\.serialBytes), at: validity.lowerBound)
         }
-        let revoked = try peerAuthority.revocationList(
-            of: serials.map(\.serialBytes), at: validity.lowerBound)
+        let revoked = try (
+            list(of: authority, forPeers: false), list(of: peerAuthority, forPeers: true)
+        )
         for member in record.members {
             let place = member.place
             let hosts =

@@ -85,7 +85,8 @@ struct Installation {
         // A member with data needs no new list of members, but one that waits to bootstrap does.
         let restarts =
             try !isUpdate || !hasData && target.variables().filter { !$0.value.isEmpty } != before
-        try await ServiceControl(file).apply(restarts: restarts)
+        let promotes = (try? GoSyntax.bool(before["ETCD_AUTO_PROMOTE_LEARNERS"] ?? "true")) ?? true
+        try await ServiceControl(file: file, staysLearner: !promotes).apply(restarts: restarts)
         ToolOutput.write("delete \(fileName.printable), which has the keys of this member\n")
     }
 
@@ -124,7 +125,9 @@ struct Installation {
         let local = try System.enumerateDevices().compactMap { $0.address?.ipAddress }
         if found.contains(where: { $0.hasPrefix("127.") || local.contains($0) }) { return }
         let shown = local.filter { !$0.hasPrefix("127.") && $0 != "::1" && !$0.hasPrefix("fe80") }
-        let right = file.settings.members.first { shown.contains($0.address) }
+        let right = file.settings.members.first {
+            HostAddresses.resolve($0.address).contains(where: local.contains)
+        }
         throw ToolError(
             "\(fileName) is for \(own.name) at \(own.address), but this machine has the addresses "
                 + "\(shown.joined(separator: ", ")); "

@@ -1,9 +1,14 @@
 //  Lets the systemd service use new files, and finds out what has become of it.
 
+import EtcdClient
 import EtcdDataDirectory
 import EtcdDiagnosis
+import EtcdNet
+import EtcdProto
 import EtcdTLS
 import EtcdToolSupport
+import NIOCore
+import NIOPosix
 import RuntimeCore
 
 struct ServiceControl {
@@ -12,9 +17,9 @@ struct ServiceControl {
     /// The time in which a member finds a running cluster.
     private static let waitingTime: Duration = .seconds(3)
 
-    private let file: MemberFile
-
-    init(_ file: MemberFile) { self.file = file }
+    let file: MemberFile
+    /// Whether the member is set to stay a learner.
+    let staysLearner: Bool
 
     /// Enables the service, and starts it unless it runs. Throws if the member fails.
     func apply(restarts: Bool) async throws {
@@ -31,14 +36,35 @@ struct ServiceControl {
         try await awaitStart()
     }
 
-    /// Returns when the certificate expires that a port presents; `nil` if it does not respond.
-    ///
-    /// - Parameter name: the name of this member's files for that port.
-    private func presentedEnd(at url: String, as name: String) async -> Int? {
+    /// - Parameter name: the name of this member's files for the port that it calls.
+    private func options(as name: String) -> TLSOptions {
         var options = TLSOptions()
-        options.clientCertificateFile = "\(MemberConfiguration.Paths.packaged.tls)/\(name).crt"
-        options.clientKeyFile = "\(MemberConfiguration.Paths.packaged.tls)/\(name).key"
-        return await CertificateList.presentedEnd(at: url, options)
+        let directory = MemberConfiguration.Paths.packaged.tls
+        options.trustedCAFile = "\(directory)/\(name == "peer" ? "peer-ca" : "ca").crt"
+        options.clientCertificateFile = "\(directory)/\(name).crt"
+        options.clientKeyFile = "\(directory)/\(name).key"
+        return options
+    }
+
+    /// Returns when the certificate expires that a port presents; `nil` if it does not respond.
+    private func presentedEnd(at url: String, as name: String) async -> Int? {
+        await CertificateList.presentedEnd(at: url, options(as: name))
+    }
+
+    /// Returns why the member does not serve reads yet, as while it is a learner; `nil` if it does.
+    private func readFailure() async throws(TLSError) -> String? {
+        var settings = ClientSettings(endpoints: [file.settings.own.clientURL])
+        settings.tls = options(as: "member")
+        let client = try Client(settings, loop: MultiThreadedEventLoopGroup.singleton.next())
+        defer { client.close() }
+        var read = RangeRequest(key: Bytes("_"), keysOnly: true)
+        read.serializable = staysLearner
+        do throws(GRPCStatus) {
+            try await client.call(read, timeout: .seconds(2))
+            return nil
+        } catch {
+            return error.message
+        }
     }
 
     private func confirmRenewal() async throws(ToolError) {
@@ -59,12 +85,18 @@ struct ServiceControl {
         let start = ContinuousClock.now
         while true {
             try await Task.sleep(for: .milliseconds(200))
-            let (state, text) = try status()
-            if state == "running" { return ToolOutput.write("\(own.name) serves clients\n") }
+            var (state, text) = try status()
+            if state == "running" {
+                guard let failure = try await readFailure() else {
+                    return ToolOutput.write("\(own.name) serves clients\n")
+                }
+                text = failure
+            }
             let isLate = .now > start + Self.patience
             if ["failed", "auto-restart"].contains(state) || state == "dead" && isLate {
-                let log = ShellCommand(["journalctl", "-u", Self.name, "-o", "cat", "-n", "8"])
-                throw ToolError("the service does not start; its log ends with:\n\(log.output)")
+                let log = ShellCommand(["journalctl", "-t", Self.name, "-o", "cat", "-n", "4"])
+                throw ToolError(
+                    "the member has ended; the last lines of its log are:\n\(log.output)")
             }
             let wait = await MemberWait.ofLocalMember(at: own.clientURL)
             let reason = (wait?.reason ?? text).printable
@@ -83,10 +115,9 @@ struct ServiceControl {
                         + "newest file: \(reason)\n")
             }
             guard isLate else { continue }
-            let advice =
-                wait?.situation.map { "see troubleshooting.md#\($0.rawValue)" }
-                ?? "run this command again to wait longer"
-            throw ToolError("\(own.name) runs, but does not serve yet: \(reason); \(advice)")
+            throw ToolError(
+                "\(own.name) does not serve yet, and keeps trying: \(reason)\n"
+                    + "See cluster.md#if-the-cluster-does-not-serve.")
         }
     }
 
