@@ -160,7 +160,8 @@ package struct ToolPath: Sendable {
         let takesRanges = flags.contains { $0.name == "range-end" }
         throw ValueError(
             "unexpected argument \"\(surplus)\": \(command.name) takes "
-                + (most == 0 ? "only flags" : "\(most) argument besides its flags")
+                + (most == 0
+                    ? "only flags" : "\(most) argument\(most == 1 ? "" : "s") besides its flags")
                 + (takesRanges ? ". For several keys, give --prefix or --range-end" : ""))
     }
 }

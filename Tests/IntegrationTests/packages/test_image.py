@@ -400,3 +400,17 @@ def test_compose_for_bitnami(image, closing, tmp_path):
     assert_recovered(machine.members(), {"a": "1"}, user=("root", "s3cret"))
     for name in names:
         assert (tmp_path / name / "data/member/wal").is_dir(), f"no data in volume {name}"
+
+
+@pytest.mark.long
+def test_command_that_setup_prints(docker, tmp_path):
+    """A user without root installs the files. The tests' engine takes a bind mount as `-v`."""
+    directory = tmp_path / "member"
+    directory.mkdir()
+    os.chown(directory, 1234, 1234)
+    harness.run([harness.OURS, "setup", "init", tmp_path / "prod", "a=127.0.0.2"], check=True)
+    printed = harness.run([harness.OURS, "setup", "install", tmp_path / "prod/a.tar", "--to", directory], check=True)
+    line = re.sub(r"--mount 'type=bind,src=(\S+),dst=(\S+)'", r"-v \1:\2", printed.stdout.splitlines()[-1])
+    container = docker(line)
+    container.wait_healthy()
+    assert user(container) == 1234 and (directory / "data/member").exists()
