@@ -60,11 +60,11 @@ struct AuthSetup: Sendable {
             pause = min(pause + pause, Duration.seconds(1))
             if ContinuousClock.now < warningAt { continue }
             warningAt = .now + Self.reminder
+            parts.admission.clients.refuseConnections()
             logger.warning(
                 "serving no clients until authentication is enabled, because of \(cause)",
                 metadata: ["reason": "\(obstacle)"])
             systemd.starting(status: "enabling authentication: \(obstacle)", moreSeconds: 120)
-            parts.admission.clients.refuseConnections()
         }
         // The member needs its user only for a later repair, and `diagnose` reports a missing one.
         if let user = parts.setupUser, !parts.handler.members.isLocalLearner {
