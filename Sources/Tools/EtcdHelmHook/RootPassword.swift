@@ -1,6 +1,6 @@
 //  Decides whether a release of the Helm chart gets a generated password for the user root.
 
-import RuntimeCore
+import EtcdToolSupport
 
 /// The content of the secret that the hook provides (Kubernetes.md, "The generated password").
 /// Its pods do not start without that secret.
@@ -14,11 +14,7 @@ enum RootPassword: Equatable {
     case empty
 
     /// Returns a new text for the secret.
-    func makeText() -> String {
-        var source = SystemRandomNumberGenerator()
-        return self == .empty
-            ? "" : (0..<2).map { _ in String(source.next(), radix: 16, width: 16) }.joined()
-    }
+    func makeText() -> String { self == .empty ? "" : RandomText.make() }
 }
 
 extension ReleaseChange {

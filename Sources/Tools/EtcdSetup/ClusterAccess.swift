@@ -118,7 +118,7 @@ struct ClusterAccess {
     /// Creates a user whose password nobody knows, unless it exists, and gives it the role root.
     func makeAdministrator(_ user: String) async throws(GRPCStatus) {
         if try await !call(AuthUserListRequest()).users.contains(user) {
-            try await call(AuthUserAddRequest(name: user, password: SetupRecord.randomText()))
+            try await call(AuthUserAddRequest(name: user, password: RandomText.make()))
         }
         if try await call(AuthUserGetRequest(name: user)).roles.contains(Self.root) { return }
         try await call(AuthUserGrantRoleRequest(user: user, role: Self.root))

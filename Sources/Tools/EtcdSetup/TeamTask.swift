@@ -105,7 +105,7 @@ struct TeamTask {
                 "\(directory.shown)/\(file) exists, and is not from setup; move it away")
         }
         let team = SetupRecord.Team(
-            name: name, user: user, password: SetupRecord.randomText(), hasCertificate: false)
+            name: name, user: user, password: RandomText.make(), hasCertificate: false)
         directory.record.teams.append(team)
         try directory.commit()
         return team
@@ -124,8 +124,11 @@ struct TeamTask {
             directory.record.retiredUsers.append(team.user)
             directory.record.teams.removeAll { $0.name == name }
             directory.delete(["crt", "key", "env"].map { "\(name).\($0)" })
+            try directory.issueToMembers()
             try directory.commit()
         }
-        ToolOutput.write("the team \(name) is locked out; its keys stay in the cluster\n")
+        ToolOutput.write(
+            "the team \(name) is locked out; its keys stay in the cluster\n"
+                + "install the new .tar files, so that no restore lets the team in again\n")
     }
 }

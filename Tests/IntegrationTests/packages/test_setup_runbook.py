@@ -166,6 +166,13 @@ def test_mistakes_and_a_fourth_member(site):
     fourth.ask(f"{only(fourth)} etcdctl put voter 1")
     assert_cluster_recovered([*members, fourth], {})
 
+    # A data volume that is not mounted may hold the data of a member.
+    fourth.shell(f"""systemctl stop etcd-swift; mv {DATA}/member ~/volume
+        echo 'missing {DATA} tmpfs defaults 0 0' >> /etc/fstab; systemctl daemon-reload""")
+    first.shell("etcd-swift setup init other infra3=10.0.0.4; cp other/infra3.tar prod/foreign.tar")
+    site.assert_refused(fourth, "foreign", "is not mounted")
+    fourth.shell(f"sed -i /missing/d /etc/fstab; systemctl daemon-reload; mv ~/volume {DATA}/member")
+
     # A member that ends at its startup is an error, with the cause from its log.
     fourth.shell(f"""systemctl stop etcd-swift; echo 'ETCD_LISTEN_METRICS_URLS="http://10.0.0.99:2381"' >> {CONF}""")
     done = fourth.attempt("etcd-swift setup install infra3.tar")

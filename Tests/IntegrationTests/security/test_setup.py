@@ -183,6 +183,10 @@ def test_removed_team_stays_locked_out(single, tmp_path):
     single.team("pay", "--remove")
     single.team("pay", "--write", "/pay/", error="has a role pay that is not from")
 
+    # With the file that the removal has written, no restore brings the certificate back.
+    single.install(0)
+    single.cannot("pay", f"tls {single.members[0].client}/version", "curl: (", old)
+
 
 def test_no_certificate_without_authentication(single):
     single.bootstrap(1).assert_serves({})

@@ -4,7 +4,7 @@ import Crypto
 import EtcdNet
 package import FoundationEssentials
 import SwiftASN1
-import X509
+package import X509
 
 package struct SelfSignedCertificate: Sendable {
     /// The certificate in PEM.
@@ -24,12 +24,7 @@ package struct SelfSignedCertificate: Sendable {
         let subject = try DistinguishedName { OrganizationName("etcd") }
         var names: [GeneralName] = []
         for host in hosts {
-            let name: GeneralName =
-                if let address = IPText.bytes(host) {
-                    .ipAddress(ASN1OctetString(contentBytes: address[...]))
-                } else {
-                    .dnsName(host)
-                }
+            let name = GeneralName(host: host)
             if !names.contains(name) { names.append(name) }
         }
         let made = try Certificate(
@@ -66,5 +61,14 @@ package struct SelfSignedCertificate: Sendable {
         }
         return PEMDocument(type: "EC PRIVATE KEY", derBytes: serializer.serializedBytes).pemString
             + "\n"
+    }
+}
+
+extension GeneralName {
+    /// The alternative name for an IP address or a host name.
+    package init(host: String) {
+        self =
+            IPText.bytes(host).map { .ipAddress(ASN1OctetString(contentBytes: $0[...])) }
+            ?? .dnsName(host)
     }
 }

@@ -1,7 +1,7 @@
 //  Creates the CAs of a cluster, and the certificates that they sign.
 
 import Crypto
-import EtcdNet
+import EtcdTLS
 import EtcdToolSupport
 import FoundationEssentials
 import PEM
@@ -87,14 +87,6 @@ struct KeyPair {
     }
 
     var keyPEM: [UInt8] { Array((key.pemRepresentation + "\n").utf8) }
-}
-
-extension GeneralName {
-    fileprivate init(host: String) {
-        self =
-            IPText.bytes(host).map { .ipAddress(ASN1OctetString(contentBytes: $0[...])) }
-            ?? .dnsName(host)
-    }
 }
 
 extension Certificate {

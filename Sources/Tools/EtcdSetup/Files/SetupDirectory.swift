@@ -75,7 +75,7 @@ final class SetupDirectory {
                         + "a member or correct an address, use setup member"
                     : "\(given) is not empty; name a new directory")
         }
-        record = SetupRecord(token: SetupRecord.randomText())
+        record = SetupRecord(token: RandomText.make())
         let validity = now - KeyPair.leadSeconds...now + Self.authorityLifetime
         let id = record.token.prefix(8)
         authority = try KeyPair(authority: "etcd-ca-\(id)", validity: validity)

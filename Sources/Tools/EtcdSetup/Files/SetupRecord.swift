@@ -1,7 +1,5 @@
 //  The content of `setup.json`: the members and teams of a cluster, and their certificates.
 
-import RuntimeCore
-
 struct SetupRecord: Codable {
     static let currentFormat: Int = 1
 
@@ -55,11 +53,5 @@ struct SetupRecord: Codable {
 
     func retiredUsers(_ base: String) -> [String] {
         retiredUsers.filter { $0 == base || $0.hasPrefix(base + "~") }
-    }
-
-    /// Returns 128 random bits in hexadecimal.
-    static func randomText() -> String {
-        var source = SystemRandomNumberGenerator()
-        return (0..<2).map { _ in String(source.next(), radix: 16, width: 16) }.joined()
     }
 }

@@ -54,6 +54,7 @@ struct Installation {
             throw ToolError("another process is using \(place); try again when it has ended")
         }
         defer { withExtendedLifetime(lock) {} }
+        if target.service != nil { try ServiceControl.checkVolumes() }
         let data = DataDirectory(
             root: resolve(before["ETCD_DATA_DIR"] ?? target.paths.data),
             walDirectory: resolve(before["ETCD_WAL_DIR"] ?? ""))

@@ -1,6 +1,7 @@
 //  Lets the systemd service use new files, and finds out what has become of it.
 
 import EtcdClient
+import EtcdConfig
 import EtcdDataDirectory
 import EtcdDiagnosis
 import EtcdNet
@@ -20,6 +21,20 @@ struct ServiceControl {
     let file: MemberFile
     /// Whether the member is set to stay a learner.
     let staysLearner: Bool
+
+    /// Throws if a volume that the service requires is not mounted, which would hide its data.
+    static func checkVolumes() throws(ToolError) {
+        let required = ShellCommand(["systemctl", "show", "-p", "Requires", name]).output
+        // systemd quotes a name with an escape, and doubles its backslashes.
+        let units = required.trimmingPrefix("Requires=").split(whereSeparator: \.isWhitespace)
+            .map { $0.withoutQuotes.replacing("\\\\", with: "\\") }
+        for unit in units
+        where unit.hasSuffix(".mount")
+            && !ShellCommand(["systemctl", "is-active", "--", unit]).hasSucceeded
+        {
+            throw ToolError("the service needs \(unit), which is not mounted; mount it first")
+        }
+    }
 
     /// Enables the service, and starts it unless it runs. Throws if the member fails.
     func apply(restarts: Bool) async throws {
