@@ -114,11 +114,15 @@ def test_leader_without_recipients(closing, url, tmp_path):
     member.start().wait_ready()
     status = harness.run([US, "ctl", "endpoint", "status", "--endpoints", member.client], check=True).stdout
     harness.run([US, "ctl", "move-leader", status.split(", ")[1], "--endpoints", cluster.leader().client], check=True)
-    put(member, 3)
-    await_archive(member)
+
+    def has_skipped_a_turn():
+        """The next member uploads an eighth of an interval later, so a short stall leaves nothing for the leader."""
+        put(member, 3)
+        await_archive(member)
+        return "lacks --backup-recipients" in member.log()
+    eventually(has_skipped_a_turn, 30, "a turn of the leader")
     await_backups(2, *cluster.members)
     assert {path.suffix for path in tmp_path.glob("backups/**/[!.]*.*")} == {".age", ".sha256"}
-    assert "lacks --backup-recipients" in member.log()
 
 
 def test_end_of_encryption(start, url, tmp_path):
