@@ -1,6 +1,7 @@
 #!/bin/bash
 # Measures the portable program beside etcd and prints ratios. scripts/README.md has the settings.
 # Usage: scripts/bench.sh [ROW]...                         three members, as production runs them
+#        scripts/bench.sh features [PATTERN]...            each feature, the worst ratio first
 #        scripts/bench.sh large|scale|sizes|space|hostile  one member, for sizing
 #        scripts/bench.sh store                            three members of ours with 10 GB each
 #        scripts/bench.sh cold                             a database larger than the memory
@@ -29,6 +30,10 @@ case ${1:-} in
 large | scale | sizes | space | hostile | store | cold | fleet | archive | chart) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" ;;
 cores | overload | catchup) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" "${@:2}" ;;
 life) BENCH_MEMORY_MIB=${BENCH_MEMORY_MIB:-128} exec "$venv/bin/python" Tests/Benchmarks/v3life.py "${@:2}" ;;
+features)
+    scripts/install.sh wrk
+    exec "$venv/bin/python" Tests/Benchmarks/features.py "${@:2}"
+    ;;
 v2)
     scripts/install.sh wrk
     exec "$venv/bin/python" Tests/Benchmarks/v2bench.py "${@:2}"

@@ -1,7 +1,8 @@
 """Measures the lowest latency that any program can reach for a single request on this machine. Prints the mean seconds
-of a round trip between two processes, and of the fsync that a quorum of three members needs on one disk.
+of a round trip between two processes, and of the fsync that a quorum of the members needs on one disk.
 
-Usage: floor.py DIRECTORY SECONDS. This is a separate program, because a process that uses gRPC cannot fork."""
+Usage: floor.py DIRECTORY SECONDS [MEMBERS], with 3 members or 1. This is a separate program, because a process that
+uses gRPC cannot fork."""
 
 import multiprocessing
 import os
@@ -54,22 +55,23 @@ def append(path, barrier, is_over, durations):
             durations[number] = time.monotonic() - begin
 
 
-def quorum_fsync(directory, seconds):
-    """All three members fsync at once. A put waits for the leader and for the faster follower."""
+def quorum_fsync(directory, seconds, size=3):
+    """All members fsync at once. A put waits for the leader and for the faster follower, if there is one."""
     is_over, end = forking.RawValue("b"), time.monotonic() + seconds
-    durations = [forking.RawArray("d", SYNCS_MAX) for _ in range(3)]
+    durations = [forking.RawArray("d", SYNCS_MAX) for _ in range(size)]
 
     def check_time():
         is_over.value = time.monotonic() > end and durations[0][0] > 0
-    barrier = forking.Barrier(3, check_time, timeout=60)
+    barrier = forking.Barrier(size, check_time, timeout=60)
     members = [forking.Process(target=append, args=[f"{directory}/{n}", barrier, is_over, durations[n]])
-               for n in range(3)]
+               for n in range(size)]
     for member in members:
         member.start()
     for member in members:
         member.join()
-    return statistics.mean(max(leader, min(followers)) for leader, *followers in zip(*durations) if leader)
+    return statistics.mean(max(leader, min(followers, default=0))
+                           for leader, *followers in zip(*durations) if leader)
 
 
 if __name__ == "__main__":
-    print(round_trip(float(sys.argv[2])), quorum_fsync(sys.argv[1], float(sys.argv[2])))
+    print(round_trip(float(sys.argv[2])), quorum_fsync(sys.argv[1], float(sys.argv[2]), *map(int, sys.argv[3:])))

@@ -79,7 +79,8 @@ class Generator:
     constructor returns, and it ends with a `with` block. Then `count` is the number of successful
     operations, `rate` that per second, and `p50`, `p99` and `worst` are latencies in milliseconds.
 
-    With `pair`, it connects by TLS. `requests` for `method`, and `watches`, are lists of fields."""
+    With `pair`, it connects by TLS. `requests` for `method`, and `watches`, are lists of fields.
+    A request may also be encoded already."""
 
     def __init__(self, scenario, members, pair=None, method=None, requests=(), watches=(), **options):
         self.log = tempfile.NamedTemporaryFile()
@@ -125,10 +126,14 @@ class Generator:
         self.process.stdin.close()
 
 
+def encoded(method, fields):
+    return build(METHODS[method].request, fields).SerializeToString()
+
+
 def _encode(method, requests, path):
     with open(path, "wb") as file:
         for fields in requests:
-            data = build(METHODS[method].request, fields).SerializeToString()
+            data = fields if isinstance(fields, bytes) else encoded(method, fields)
             file.write(b"\0" + len(data).to_bytes(4, "big") + data)
     return path
 

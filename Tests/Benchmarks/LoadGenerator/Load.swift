@@ -73,6 +73,17 @@ final class Load {
         _ = readLine()
     }
 
+    /// Creates watches at past revisions, and waits for their events. That is one operation.
+    func replay() throws {
+        let (requests, wanted) = (try options.messages("watches"), try options.count("events"))
+        begin()
+        try watch(requests)
+        while events.contains(where: { $0 < wanted }) { try exchange(until: nil) }
+        errors = events.count { $0 != wanted }
+        record(start)
+        end = now()
+    }
+
     /// Grants leases, and renews each three times in its TTL, however slowly the server responds.
     /// The keep-alives begin with the first grant, and are measured after the last.
     func leases() throws {

@@ -13,6 +13,7 @@ private let usage = """
       writer keys= bytes=               puts random ones of the keys of `fill`
       fill keys= bytes=                 stores keys with values of this size, and ends by itself
       watches keys=                     creates idle watches
+      replay watches= events=           creates the watches, and ends after this number of events
       leases keys= ttl=                 grants the leases 1 to `keys`, and keeps them alive
       fleet first= clients= ttl=        clients with a connection, a lease and a watch each, which
             connecting=                 are numbered from `first`; see Fleet.swift
@@ -50,6 +51,7 @@ private func run(_ words: ArraySlice<String>) throws {
     case "writer": try load.writer()
     case "fill": try load.fill()
     case "watches": try load.idleWatches()
+    case "replay": try load.replay()
     case "leases": try load.leases()
     default: throw Failure(text: usage)
     }
