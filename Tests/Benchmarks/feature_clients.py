@@ -18,7 +18,7 @@ import urllib.parse
 
 import v3load
 from feature_inputs import KEYS_OF_TXN
-from feature_sites import LIMIT_SECONDS
+from feature_sites import LIMIT_SECONDS, settle
 from v3load import METHODS, build, harness
 
 SECONDS = float(os.environ.get("BENCH_SECONDS", "0.3"))
@@ -46,6 +46,7 @@ class Sample:
 def timed(site, **fields):
     """Yields a Sample. Unless the block sets them, its seconds are those of the block, and its client is Python."""
     sample, fsyncs = Sample(**fields), site.fsync_seconds()
+    settle()
     cpu, begin = time.process_time(), time.monotonic()
     yield sample
     wall = time.monotonic() - begin

@@ -91,8 +91,11 @@ def restart(keys):
     """Stops the member, and times its start until it serves a linearizable read."""
     def measure(site):
         key = stored(site, keys).pairs(1)[0][0]
+        # etcd would wait for their connections.
         site.client.close()
+        site.stop_proxies()
         site.leader.terminate()
+        feature_sites.settle()
         site.leader.start()
         begin = time.monotonic()
         feature_sites.wait_for_port(site.leader)
@@ -139,6 +142,12 @@ def compaction(site, keys):
 
 def is_compacted(site, keys, response):
     return "compacted" in site.client.call("Range", key=keys.prefix, revision=response.header.revision - 1).message
+
+
+def watch_creation(keys):
+    """Times the creation of a watch for each key, on one connection."""
+    return lambda site: generate(site, None, is_once=True, scenario="replay", events=0,
+                                 watches=[{"key": key} for key, _ in keys.pairs()])
 
 
 def leases(site, count):

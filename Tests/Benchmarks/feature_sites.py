@@ -39,6 +39,17 @@ def wait_for_port(server):
         time.sleep(0.001)
 
 
+def settle():
+    """Waits briefly until all servers are idle, so that earlier work does not slow down a measurement."""
+    def cpu():
+        return sum(v3load.cpu_seconds(server) for server in harness.running if server.alive())
+    for _ in range(30):
+        before = cpu()
+        time.sleep(0.01)
+        if cpu() - before < 0.002:
+            return
+
+
 class Site:
     """Running members, whose leader gets all requests. `stack` stops them and deletes their files."""
 
@@ -51,15 +62,12 @@ class Site:
         self.results = {}
         if scene.is_secure:
             cluster = v3bench.Cluster(stack, binary, v3bench.Row(None, has_keys=False), scene.size)
-            self.servers, self.leader, self.pair = list(cluster.members), cluster.leader, cluster.user
-            self.client = cluster.clients[0]
+            self.leader, self.pair, self.client = cluster.leader, cluster.user, cluster.clients[0]
             return
         if scene.size == 1:
             self.leader = stack.enter_context(v3load.single(binary, v3load.QUOTA))
-            self.servers = [self.leader]
         else:
-            cluster = stack.enter_context(v3load.cluster(binary, v3load.QUOTA))
-            self.servers, self.leader = list(cluster.members), cluster.leader()
+            self.leader = stack.enter_context(v3load.cluster(binary, v3load.QUOTA)).leader()
         self.connect()
 
     def connect(self):
@@ -74,6 +82,11 @@ class Site:
     def server(self, via):
         """Returns the leader, or the proxy before it that the step `via` starts."""
         return self.once(via) if via else self.leader
+
+    def stop_proxies(self):
+        for proxy in grpc_proxy, tcp_gateway, v2_proxy:
+            if server := self.results.pop((proxy, ()), None):
+                server.kill()
 
     def call(self, method, fields=None, via=None):
         """Makes a gRPC call that must succeed."""
@@ -105,8 +118,7 @@ class Site:
         """Starts another process of the program. `command` returns its arguments; without it, it is a lone member."""
         server = harness.Member(name, self.binary, str(self.place / name), flags=v3load.QUOTA)
         self.stack.callback(server.close)
-        self.servers.append(server.start(command=command and command(server)))
-        wait_for_port(server)
+        wait_for_port(server.start(command=command and command(server)))
         return server
 
 

@@ -16,7 +16,7 @@ import v3load
 from feature_clients import SECONDS
 from feature_inputs import SCALE, SEED
 from feature_rows import TABLE, Row
-from feature_sites import Site
+from feature_sites import Site, settle
 from v3load import CHOSEN, harness
 
 REPEATS = int(os.environ.get("BENCH_REPEATS", "3"))
@@ -99,17 +99,6 @@ def machine_floor(size):
     return [float(seconds) for seconds in output.split()]
 
 
-def settle(sites):
-    """Waits briefly until the servers are idle, so that one program's background work does not slow down the next."""
-    def cpu():
-        return sum(v3load.cpu_seconds(server) for site in sites for server in site.servers if server.alive())
-    for _ in range(30):
-        before = cpu()
-        time.sleep(0.01)
-        if cpu() - before < 0.002:
-            return
-
-
 def run_row(number, row, scene, sites, stack):
     """Measures a row in turns. `sites` has the running Site of each program, and gets those that are missing."""
     binaries = {"etcd": scene.reference, "ours": harness.OURS, "before": BASELINE}
@@ -126,13 +115,12 @@ def run_row(number, row, scene, sites, stack):
                 if program not in sites:
                     sites[program] = Site(stack, scene, binaries[program])
                 sites[program].run = f"{number}-{turn}"
-                settle(sites.values())
                 result.samples.setdefault(column, []).append(measure(sites[program]))
             except Exception as error:
                 result.failure = f"with {column}: {type(error).__name__}: {' '.join(str(error).split())[:500]}"
                 return result
     if row.floor:
-        settle(sites.values())
+        settle()
         (trips, fsyncs), (trip, fsync) = row.floor, machine_floor(scene.size)
         # In a cluster, the leader also needs a round trip to a follower.
         result.floor_seconds = (trips + (scene.size > 1)) * trip + fsyncs * fsync

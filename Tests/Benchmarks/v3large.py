@@ -71,9 +71,6 @@ def measure(binary):
                 stop()
                 with step(f"start after {name}", member):
                     v3load.start(member)
-        with step("10 newest of all keys", member, member):
-            call(member, "Range", key="key/", range_end="key0", limit=10, sort_target="MOD",
-                 sort_order="DESCEND")
         backup_and_restore(member)
         join(member)
         v3load.fill(member, KEYS // 10, VALUE_BYTES)

@@ -1,6 +1,6 @@
-"""Measures what large things cost, ours beside etcd: the file for a put by the size of its value, a
-list of 160 MB in two pages, and a million watches. Each run has new members, which take turns.
-Started by scripts/bench.sh sizes."""
+"""Measures the space that large things need, ours beside etcd: the file for a put by the size of its value, and the
+memory for a list of 160 MB in two pages and for a million watches. Each run has new members, which take turns.
+Started by scripts/bench.sh large sizes."""
 
 import statistics
 
@@ -29,15 +29,13 @@ def long_list(member):
     pages = [{"key": v3load.key(first), "range_end": "key0", "limit": LISTED_KEYS // 2}
              for first in (0, LISTED_KEYS // 2)]
     with v3load.peak_memory(member) as peak:
-        load = v3load.drive(member, method="Range", requests=pages)
-    return {"list of 160 MB, ms": 2000 / load.rate, "  CPU, ms": 2000 * load.cpu,
-            "  memory, MiB": peak.mebibytes}
+        v3load.drive(member, method="Range", requests=pages)
+    return {"list of 160 MB, MiB": peak.mebibytes}
 
 
 def watches(member):
-    with v3load.Generator("watches", [member], keys=WATCHES) as load:
-        memory = member.memory_kib("RssAnon") / 1024
-    return {"a million watches, MiB": memory, "  to create them, s": load.seconds}
+    with v3load.Generator("watches", [member], keys=WATCHES):
+        return {"a million watches, MiB": member.memory_kib("RssAnon") / 1024}
 
 
 def main():

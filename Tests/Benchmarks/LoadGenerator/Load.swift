@@ -73,9 +73,10 @@ final class Load {
         _ = readLine()
     }
 
-    /// Creates watches at past revisions, and waits for their events. That is one operation.
+    /// Creates watches, and waits for their past events, if any. That is one operation.
     func replay() throws {
-        let (requests, wanted) = (try options.messages("watches"), try options.count("events"))
+        let requests = try options.messages("watches")
+        let wanted = options["events"] == "0" ? 0 : try options.count("events")
         begin()
         try watch(requests)
         while events.contains(where: { $0 < wanted }) { try exchange(until: nil) }

@@ -20,8 +20,9 @@ final class SocketSettings {
         // The cipher that Go's clients offer first.
         SSL_CTX_set_ciphersuites(tls, "TLS_AES_128_GCM_SHA256")
         // The system's configuration may prefer a key exchange that takes many times as long.
-        var group = NID_X25519
-        SSL_CTX_ctrl(tls, SSL_CTRL_SET_GROUPS, 1, &group)
+        // TLS 1.2, the newest of etcd 3.5.1, also needs the curve of the certificates in the list.
+        var groups = [NID_X25519, NID_X9_62_prime256v1]
+        SSL_CTX_ctrl(tls, SSL_CTRL_SET_GROUPS, groups.count, &groups)
         SSL_CTX_set_alpn_protos(tls, [2] + Array("h2".utf8), 3)
         SSL_CTX_set_default_read_buffer_len(tls, bufferSize)
         let mode =

@@ -1,10 +1,9 @@
-"""Measures the v2 API beside Debian's etcd 3.4, on three members without TLS. All clients talk to the leader.
-The arguments are names of tables or of rows. Started by scripts/bench.sh v2."""
+"""Measures the pauses and the memory of three members with many v2 keys, beside Debian's etcd 3.4. There is no TLS,
+and all clients talk to the leader. Started by scripts/bench.sh large v2."""
 
 import concurrent.futures
 import contextlib
 import http.client
-import json
 import os
 import pathlib
 import signal
@@ -15,7 +14,7 @@ import types
 
 import v3load
 from v3bench import CELL_TITLE, cell, medians, totals
-from v3load import CHOSEN, REPEATS, SECONDS, harness
+from v3load import CHOSEN, REPEATS, harness
 
 PROGRAMS = {"etcd": harness.REFERENCE, "ours": harness.OURS}
 KEYS = int(os.environ.get("BENCH_KEYS", "400000"))
@@ -26,32 +25,20 @@ VALUE = "value=" + "x" * 200
 PUT, REFRESH = f"{VALUE}&ttl=36000", "refresh=true&prevExist=true&ttl=36000"
 DIRECTORY = "/v2/keys/services"
 KEY = f"{DIRECTORY}/%08d"
-POLLS, POLLED_DIRECTORIES, POLLED_PUTS_PER_SECOND = 500, 50, 200
 REST_SECONDS, TIMEOUT_SECONDS = 10, 120
-# The arguments of `wrk`.
-LOADS = {
-    "put": {"method": "PUT", "body": PUT},
-    "put-1-client": {"method": "PUT", "body": PUT, "connections": 1},
-    "refresh": {"method": "PUT", "body": REFRESH},
-    "get-quorum": {"path": f"{KEY}?quorum=true"},
-    "get": {},
-    "list": {"path": DIRECTORY, "keys": 1000, "connections": 10},
-}
-ROWS = [*LOADS, "long-polls"]
 
 
-def wrk(member, keys, method="GET", path=KEY, body="", connections=100, once=False, expiry=0):
-    """Sends requests for SECONDS, or `once` for each key. Returns the successes, the errors and the seconds."""
-    begin, limit = time.monotonic(), TIMEOUT_SECONDS + keys // 1000 if once else max(round(SECONDS), 1)
+def put_each(member, keys, body, path=KEY, expiry=0):
+    """Puts each key once, on 100 connections. Returns the number of errors."""
+    limit = TIMEOUT_SECONDS + keys // 1000
     output = harness.run(
-        ["wrk", "-t1", f"-c{connections}", f"-d{limit}", "-s", pathlib.Path(__file__).with_name("v2load.lua"),
-         member.client, "--", method, path, body, str(keys), str(int(once)), str(expiry)], limit + 10, check=True)
-    successes, errors, seconds = map(float, output.stdout.split()[-3:])
-    return successes, keys - successes if once else errors, seconds or time.monotonic() - begin
+        ["wrk", "-t1", "-c100", f"-d{limit}", "-s", pathlib.Path(__file__).with_name("v2load.lua"),
+         member.client, "--", path, body, str(keys), str(expiry)], limit + 10, check=True)
+    return keys - int(output.stdout.split()[-1])
 
 
-def connect(member, timeout=TIMEOUT_SECONDS):
-    return contextlib.closing(http.client.HTTPConnection(*member.address, timeout=timeout))
+def connect(member):
+    return contextlib.closing(http.client.HTTPConnection(*member.address, timeout=TIMEOUT_SECONDS))
 
 
 def succeeds(member, method, path, body=None):
@@ -63,52 +50,6 @@ def succeeds(member, method, path, body=None):
             pass
         return response.status // 100 == 2
     return False
-
-
-def long_polls(member, start_clock):
-    """Puts at a fixed rate into directories that long polls follow. Returns the same figures as `wrk`, for events."""
-    rounds = max(int(SECONDS * POLLED_PUTS_PER_SECOND / POLLED_DIRECTORIES), 1)
-    first, waiting, events = member.put("/start", "").json()["node"]["modifiedIndex"] + 1, set(), []
-
-    def follow(number):
-        index, path = first, f"{DIRECTORY}/{number % POLLED_DIRECTORIES}?wait=true&recursive=true"
-        with contextlib.suppress(OSError, ValueError, KeyError, http.client.HTTPException), \
-                connect(member, timeout=20) as connection:
-            for _ in range(rounds):
-                connection.request("GET", f"{path}&waitIndex={index}")
-                response = connection.getresponse()
-                waiting.add(number)
-                index = json.load(response)["node"]["modifiedIndex"] + 1
-                events.append(index)
-    with concurrent.futures.ThreadPoolExecutor(POLLS) as pool:
-        polls = pool.map(follow, range(POLLS))
-        harness.eventually(lambda: len(waiting) == POLLS, 5, "all long polls wait")
-        start_clock()
-        begin = time.monotonic()
-        for number in range(rounds * POLLED_DIRECTORIES):
-            time.sleep(max(begin + number / POLLED_PUTS_PER_SECOND - time.monotonic(), 0))
-            succeeds(member, "PUT", f"{DIRECTORY}/{number % POLLED_DIRECTORIES}/{number}", PUT)
-        list(polls)
-    return len(events), rounds * POLLS - len(events), time.monotonic() - begin
-
-
-def measure_load(binary, name):
-    """Runs a row of the first table once, on a new cluster."""
-    with v3load.cluster(binary, v3load.QUOTA) as cluster:
-        leader, clock = cluster.leader(), []
-
-        def read_clock():
-            clock.append(sum(map(v3load.cpu_seconds, cluster.members)))
-        if name in LOADS:
-            load = {"keys": 10_000, **LOADS[name]}
-            assert not wrk(leader, load["keys"], "PUT", body=PUT, once=True)[1], leader.log_tail()
-            read_clock()
-            successes, errors, seconds = wrk(leader, **load)
-        else:
-            successes, errors, seconds = long_polls(leader, read_clock)
-        read_clock()
-        return types.SimpleNamespace(
-            rate=successes / seconds, errors=errors, cpu=(clock[1] - clock[0]) * 1e6 / max(successes, 1))
 
 
 @contextlib.contextmanager
@@ -160,7 +101,7 @@ def join(cluster):
 def expire(cluster, rate):
     """Writes additional keys that expire in the same second. `rate` is the expected throughput of puts."""
     leader, expiry = cluster.leader(), int(time.time() + 1.5 * EXPIRING_KEYS / rate + 6)
-    errors = wrk(leader, EXPIRING_KEYS, "PUT", "/v2/keys/expiring/%08d", VALUE, once=True, expiry=expiry)[1]
+    errors = put_each(leader, EXPIRING_KEYS, VALUE, "/v2/keys/expiring/%08d", expiry)
     assert time.time() < expiry - 1, "the expiring keys were written too slowly"
     time.sleep(max(expiry - 0.5 - time.time(), 0))
     with observed(cluster) as step:
@@ -172,12 +113,12 @@ def expire(cluster, rate):
 
 
 def measure_pauses(binary):
-    """Runs all steps of the second table on one cluster. Returns the steps and the other figures, by their names."""
+    """Runs all steps on one cluster. Returns the steps and the other figures, by their names."""
     steps = {}
     with v3load.cluster(binary, FLAGS) as cluster:
         for name, body in ("write", PUT), ("refresh", REFRESH):
             with observed(cluster) as steps[name]:
-                errors = wrk(cluster.leader(), KEYS, "PUT", body=body, once=True)[1]
+                errors = put_each(cluster.leader(), KEYS, body)
             steps[name].errors += errors
         time.sleep(REST_SECONDS)
         steady = max(member.memory_kib("RssAnon") for member in cluster.members) / 1024
@@ -200,12 +141,12 @@ def measure_pauses(binary):
     return types.SimpleNamespace(steps=steps, figures=figures)
 
 
-def in_turns(measure, *arguments):
+def in_turns():
     """Returns the runs of each program."""
     runs = {program: [] for program in CHOSEN}
     for turn in range(REPEATS):
         for program in CHOSEN[::-1] if turn % 2 else CHOSEN:
-            runs[program].append(measure(PROGRAMS[program], *arguments))
+            runs[program].append(measure_pauses(PROGRAMS[program]))
     return runs
 
 
@@ -221,16 +162,10 @@ def print_heading(name, figures, counts):
     print(" │ ".join([" " * 18, *[CELL_TITLE] * len(figures), *counts]))
 
 
-def print_throughput(names):
-    print_heading("throughput", ["operations a second", "CPU µs, all members"], ["errors"])
-    for name in names:
-        print_line(name, in_turns(measure_load, name), lambda run: run, ["rate", "cpu"], ["errors"])
-
-
 def print_pauses():
     counts = ["errors", "elections"]
     print_heading(f"{KEYS} keys", ["longest pause, ms", "seconds", "MiB, largest member"], counts)
-    runs = in_turns(measure_pauses)
+    runs = in_turns()
     first = runs[CHOSEN[0]][0]
     for name in first.steps:
         print_line(name, runs, lambda run: run.steps[name], ["pause", "seconds", "memory"], counts)
@@ -239,9 +174,7 @@ def print_pauses():
         print(f"{name:<18} │ {cell(medians(runs, lambda run: run.figures[name]))}")
 
 
-def main(names):
-    if unknown := [name for name in names if name not in ("throughput", "pauses", *ROWS)]:
-        return f"there is no table or row '{unknown[0]}'; choose from: throughput pauses {' '.join(ROWS)}"
+def main():
     if "etcd" in CHOSEN and not os.path.exists(PROGRAMS["etcd"]):
         return "/usr/bin/etcd is not etcd 3.4; install Debian's etcd-server, or set BENCH_PROGRAMS=ours"
     # SIGTERM must also delete the data.
@@ -249,12 +182,9 @@ def main(names):
     sys.stdout.reconfigure(line_buffering=True)
     print("   ".join(f"{program}: {PROGRAMS[program]}" for program in CHOSEN))
     print(f"medians of {REPEATS} runs; errors and elections are sums, as etcd/ours")
-    if rows := [name for name in ROWS if name in names or "throughput" in names]:
-        print_throughput(rows)
-    if "pauses" in names:
-        print_pauses()
+    print_pauses()
     return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:] or ["throughput", "pauses"]))
+    sys.exit(main())
