@@ -19,8 +19,10 @@ package enum NameService {
     /// The order of `files` and `dns` in the `hosts` line of `nsswitch.conf`; both if it names
     /// neither.
     package static func sources(_ configuration: String) -> String {
-        for line in configuration.split(separator: "\n") {
-            let words = line.prefix { $0 != "#" }.split { " \t:".contains($0) }
+        for line in configuration.utf8.split(separator: UInt8(ascii: "\n")) {
+            let words = line.prefix { $0 != UInt8(ascii: "#") }
+                .split { $0 == 0x20 || $0 == 0x09 || $0 == UInt8(ascii: ":") }
+                .map { String(decoding: $0, as: UTF8.self) }
             guard words.first == "hosts" else { continue }
             let known = words.filter { $0 == "files" || $0 == "dns" }
             if !known.isEmpty { return known.joined(separator: " ") }

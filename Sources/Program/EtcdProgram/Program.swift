@@ -43,15 +43,17 @@ package enum Program {
             }
         } + [
             TextCommands.version, TextCommands.help,
-            Command(entry: EtcdCtl.entry) {
-                await client.run(arguments: $1, calledAs: "\($0) ctl")
-            },
+            clientCommand,
             Command(entry: DiscoveryCommand.entry) { await DiscoveryCommand.run(arguments: $1) },
             Command(entry: GatewayCommand.entry) { await GatewayCommand.run(arguments: $1) },
             Command(entry: GRPCProxyCommand.entry) { await GRPCProxyCommand.run(arguments: $1) },
             Command(entry: HelmHookCommand.entry, run: HelmHookCommand.run),
             TextCommands.completion, TextCommands.man,
         ]
+
+    private static let clientCommand = Command(entry: EtcdCtl.entry) {
+        await client.run(arguments: $1, calledAs: "\($0) ctl")
+    }
 
     static let client = EtcdCtl(
         v2Backup: V2BackupCommand.command, offline: RecoveryTools.ofClient,
@@ -97,6 +99,7 @@ package enum Program {
     }
 
     static func command(named name: String?) -> Command? {
-        commands.first { $0.entry.name == name }
+        // Scripts run the client in loops, and building the table would take a tenth of its time.
+        name == clientCommand.entry.name ? clientCommand : commands.first { $0.entry.name == name }
     }
 }

@@ -63,7 +63,11 @@ package enum StoredBytes: Sendable {
     }
 }
 
-extension StoredBytes: Hashable, Comparable {
+extension StoredBytes: Hashable, RadixKey {
+    package func word(at level: Int) -> UInt64 { withUnsafeBytes { Bytes.word(of: $0, at: level) } }
+
+    package static func continues(after word: UInt64) -> Bool { Bytes.continues(after: word) }
+
     package static func == (left: StoredBytes, right: StoredBytes) -> Bool {
         left.count == right.count && left.compare(to: right) == 0
     }

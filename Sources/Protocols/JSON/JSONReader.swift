@@ -130,64 +130,61 @@ package struct JSONReader {
     }
 
     private mutating func finishString() throws(JSONError) -> Bytes {
-        var hasEscapes = false
         while true {
-            // These bytes would not change the state of the scanner.
-            while hasByte(), JSONScanner.standsForItself(input[position]) {
-                position += 1
+            position += input.withUnsafeBytes {
+                scanner.skippableCount(of: UnsafeRawBufferPointer(rebasing: $0[position...]))
             }
-            if try consume() == UInt8(ascii: "\"") { break }
-            hasEscapes = true
-            repeat { _ = try consume() } while scanner.state != .string
+            let isPlain: Bool = if case .string = scanner.state { true } else { false }
+            if try consume() == UInt8(ascii: "\""), isPlain { break }
         }
         let content = input[tokenStart + 1..<position - 1]
-        return hasEscapes ? Self.unescaped(content) : content
+        guard content.firstIndex(of: UInt8(ascii: "\\")) != nil else { return content }
+        return content.withUnsafeBytes(Self.unescaped)
     }
 
     /// Returns `text` with its escapes resolved.
     ///
     /// - Parameter text: the inside of a string that the scanner has accepted.
-    private static func unescaped(_ text: Bytes) -> Bytes {
+    private static func unescaped(_ text: UnsafeRawBufferPointer) -> Bytes {
         var output: [UInt8] = []
-        var position = 0
-        while position < text.count {
-            guard text[position] == UInt8(ascii: "\\") else {
-                output.append(text[position])
-                position += 1
-                continue
-            }
-            if let unit = codeUnit(in: text, at: position) {
-                var value = unit
-                position += 6
-                if 0xD800..<0xDC00 ~= unit, let low = codeUnit(in: text, at: position),
-                    0xDC00..<0xE000 ~= low
-                {
-                    value = 0x10000 + ((unit & 0x3FF) << 10 | low & 0x3FF)
-                    position += 6
+        output.append(converting: text, growth: 8) { position, target in
+            let rest = UnsafeRawBufferPointer(rebasing: text[position...].prefix(8))
+            if case let count = JSONScanner.plainCount(of: rest), count > 0 {
+                if rest.count == 8 {
+                    target.copyMemory(from: rest.baseAddress!, byteCount: 8)
+                } else {
+                    target.copyMemory(from: rest.baseAddress!, byteCount: count)
                 }
-                // A lone surrogate becomes the replacement character, as in Go.
-                output += (Unicode.Scalar(value) ?? "\u{FFFD}").utf8
-                continue
+                return (count, count)
             }
-            switch text[position + 1] {
-            case UInt8(ascii: "b"): output.append(0x08)
-            case UInt8(ascii: "f"): output.append(0x0C)
-            case UInt8(ascii: "n"): output.append(0x0A)
-            case UInt8(ascii: "r"): output.append(0x0D)
-            case UInt8(ascii: "t"): output.append(0x09)
-            case let byte: output.append(byte)
+            guard var value = codeUnit(in: text, at: position) else {
+                target.storeBytes(of: JSONScanner.unescaped(rest[1])!, as: UInt8.self)
+                return (2, 1)
             }
-            position += 2
+            if 0xD800..<0xDC00 ~= value, let low = codeUnit(in: text, at: position + 6),
+                0xDC00..<0xE000 ~= low
+            {
+                value = 0x10000 + ((value & 0x3FF) << 10 | low & 0x3FF)
+            }
+            var count = 0
+            // A lone surrogate becomes the replacement character, as in Go.
+            UTF8.encode(Unicode.Scalar(value) ?? "\u{FFFD}") {
+                target.storeBytes(of: $0, toByteOffset: count, as: UInt8.self)
+                count += 1
+            }
+            return (value > 0xFFFF ? 12 : 6, count)
         }
         return Bytes(output)
     }
 
     /// Returns the UTF-16 code unit of the escape `\uXXXX` at `position`; `nil` for other text.
-    private static func codeUnit(in text: Bytes, at position: Int) -> UInt32? {
+    private static func codeUnit(in text: UnsafeRawBufferPointer, at position: Int) -> UInt32? {
         guard position + 6 <= text.count, text[position] == UInt8(ascii: "\\"),
             text[position + 1] == UInt8(ascii: "u")
         else { return nil }
-        return UInt32(text[position + 2..<position + 6].text, radix: 16)
+        return text[position + 2..<position + 6].reduce(0) {
+            $0 << 4 | UInt32(HexDigit.value(of: $1) ?? 0)
+        }
     }
 }
 

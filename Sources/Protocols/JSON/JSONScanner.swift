@@ -73,6 +73,37 @@ package struct JSONScanner {
         }
     }
 
+    /// Feeds the bytes from `start` on, up to the end of a value. Returns the position after that
+    /// value; `nil` if none ends in `text`.
+    package mutating func feed(_ text: UnsafeRawBufferPointer, from start: Int) throws(Failure)
+        -> Int?
+    {
+        var position = start
+        while true {
+            position += skippableCount(of: UnsafeRawBufferPointer(rebasing: text[position...]))
+            if position == text.count { return nil }
+            switch try feed(text[position]) {
+            case .proceed: position += 1
+            case .ended: return position + 1
+            case .endedBefore: return position
+            }
+        }
+    }
+
+    /// Returns how many bytes at the start of `text` would leave the scanner inside a string, as
+    /// it is. The caller may skip them instead of feeding them.
+    func skippableCount(of text: UnsafeRawBufferPointer) -> Int {
+        guard case .string = state else { return 0 }
+        var count = 0
+        while true {
+            count += Self.plainCount(of: UnsafeRawBufferPointer(rebasing: text[count...]))
+            guard count + 1 < text.count, text[count] == UInt8(ascii: "\\"),
+                Self.unescaped(text[count + 1]) != nil
+            else { return count }
+            count += 2
+        }
+    }
+
     /// Ends the input. Returns true if a number ends there, and false if no value has begun. Throws
     /// if any other value is unfinished.
     package mutating func feedEnd() throws(Failure) -> Bool {
@@ -122,6 +153,37 @@ package struct JSONScanner {
     /// Whether a string may contain the byte without an escape.
     static func standsForItself(_ byte: UInt8) -> Bool {
         byte >= 0x20 && byte != UInt8(ascii: "\"") && byte != UInt8(ascii: "\\")
+    }
+
+    /// Returns the number of bytes at the start of `text` that stand for themselves in a string.
+    static func plainCount(of text: UnsafeRawBufferPointer) -> Int {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        var count = 0
+        while count <= text.count &- 8 {
+            let word = text.loadUnaligned(fromByteOffset: count, as: UInt64.self).littleEndian
+            // A subtraction sets the highest bit of the first byte that is too small for it.
+            let small =
+                (word &- ones &* 0x20) | ((word ^ (ones &* 0x22)) &- ones)
+                | ((word ^ (ones &* 0x5C)) &- ones)
+            let marks = small & ~word & (ones &* 0x80)
+            if marks != 0 { return count &+ marks.trailingZeroBitCount / 8 }
+            count &+= 8
+        }
+        while count < text.count, standsForItself(text[count]) { count &+= 1 }
+        return count
+    }
+
+    /// Returns the byte that a backslash and `letter` stand for.
+    static func unescaped(_ letter: UInt8) -> UInt8? {
+        switch letter {
+        case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "/"): letter
+        case UInt8(ascii: "b"): 0x08
+        case UInt8(ascii: "f"): 0x0C
+        case UInt8(ascii: "n"): 0x0A
+        case UInt8(ascii: "r"): 0x0D
+        case UInt8(ascii: "t"): 0x09
+        default: nil
+        }
     }
 
     private static func letter(_ position: UInt8, of literal: Literal) -> UInt8 {
@@ -183,8 +245,8 @@ package struct JSONScanner {
         case .string where byte == UInt8(ascii: "\""): return endValue()
         case .string where byte == UInt8(ascii: "\\"): state = .escape
         case .escape where byte == UInt8(ascii: "u"): state = .hexadecimal(left: 4)
-        case .escape where #""\/bfnrt"#.utf8.contains(byte): state = .string
-        case .hexadecimal(let left) where Character(Unicode.Scalar(byte)).isHexDigit:
+        case .escape where Self.unescaped(byte) != nil: state = .string
+        case .hexadecimal(let left) where HexDigit.value(of: byte) != nil:
             state = left == 1 ? .string : .hexadecimal(left: left - 1)
         default: throw failure(byte)
         }

@@ -60,147 +60,51 @@ extension [UInt8] {
 
     /// Appends the inside of a JSON string.
     package mutating func appendEscaped(_ text: Bytes, invalid: InvalidUTF8 = .replaced) {
-        text.withUnsafeBytes { text in
-            var plainStart = 0
-            var position = 0
-            while text.skipPlain(&position) {
-                let length = UTF8Text.sequenceLength(text, at: position)
-                let isReplacement =
-                    invalid == .repaired && UTF8Text.isReplacement(text, at: position)
-                if length > 1 && !isReplacement && !UTF8Text.isLineSeparator(text, at: position)
-                    || length == 0 && invalid == .kept
-                {
-                    position += Swift.max(length, 1)
-                    continue
-                }
-                append(contentsOf: text[plainStart..<position])
-                appendEscape(of: text, at: position, length: isReplacement ? 0 : length)
-                position += Swift.max(length, 1)
-                plainStart = position
+        text.split(forJSON: invalid) { run, after in
+            asciiEscapes.append(run, to: &self)
+            switch after {
+            case nil: break
+            case .character(0x2028): append("\\u2028")
+            case .character(0x2029): append("\\u2029")
+            case .invalid(let byte) where invalid == .kept: append(byte)
+            case .invalid, .character: append("\\ufffd")
             }
-            append(contentsOf: text[plainStart..<position])
         }
-    }
-
-    private mutating func appendEscape(
-        of text: UnsafeRawBufferPointer, at position: Int, length: Int
-    ) {
-        let byte = text[position]
-        switch (length, byte) {
-        case (0, _): append("\\ufffd")
-        case (3, _): append(text[position + 2] == 0xA8 ? "\\u2028" : "\\u2029")
-        case (_, UInt8(ascii: "\"")): append("\\\"")
-        case (_, UInt8(ascii: "\\")): append("\\\\")
-        case (_, UInt8(ascii: "\n")): append("\\n")
-        case (_, UInt8(ascii: "\r")): append("\\r")
-        case (_, UInt8(ascii: "\t")): append("\\t")
-        default:
-            append("\\u00")
-            append(Self.hexDigit(byte >> 4))
-            append(Self.hexDigit(byte & 0xF))
-        }
-    }
-
-    private static func hexDigit(_ nibble: UInt8) -> UInt8 {
-        nibble < 10 ? UInt8(ascii: "0") + nibble : UInt8(ascii: "a") + nibble - 10
     }
 }
 
 extension Bytes {
     /// The number of bytes that `appendEscaped` appends.
     package var escapedCount: Int {
+        var count = 0
+        split(forJSON: .replaced) { run, after in
+            count += asciiEscapes.count(of: run) + (after == nil ? 0 : Self.escapeBytesMax)
+        }
+        return count
+    }
+
+    /// The most bytes that one byte takes in a JSON string.
+    package static var escapeBytesMax: Int { 6 }
+
+    /// Divides the text at the bytes and characters outside of ASCII that need an escape.
+    fileprivate func split(
+        forJSON invalid: InvalidUTF8, _ body: (UnsafeRawBufferPointer, UTF8Text.Irregular?) -> Void
+    ) {
         withUnsafeBytes { text in
-            var count = text.count
-            var position = 0
-            while text.skipPlain(&position) {
-                let length = UTF8Text.sequenceLength(text, at: position)
-                switch text[position] {
-                case UInt8(ascii: "\""), UInt8(ascii: "\\"), 0x09, 0x0A, 0x0D: count += 1
-                case _ where length <= 1: count += 5
-                default: if UTF8Text.isLineSeparator(text, at: position) { count += 3 }
-                }
-                position += Swift.max(length, 1)
-            }
-            return count
+            UTF8Text.split(
+                text, isSpecial: { $0 | 1 == 0x2029 || $0 == 0xFFFD && invalid == .repaired }, body)
         }
     }
 }
 
-extension UnsafeRawBufferPointer {
-    /// Advances `position` to the next byte that may need an escape. Returns false at the end.
-    fileprivate func skipPlain(_ position: inout Int) -> Bool {
-        while position + 8 <= count {
-            let marks = loadUnaligned(fromByteOffset: position, as: UInt64.self).littleEndian.marks
-            position += marks.trailingZeroBitCount / 8
-            if marks != 0 { return true }
-        }
-        while position < count, UInt64(self[position]).marks & 0x80 == 0 { position += 1 }
-        return position < count
-    }
-}
-
-extension UInt64 {
-    /// Has the highest bit set in the lowest of the eight bytes that may need an escape in a JSON
-    /// string, and in no byte below it. A subtraction sets that bit in a byte that is too small.
-    fileprivate var marks: UInt64 {
-        let ones: UInt64 = 0x0101_0101_0101_0101
-        func equals(_ character: Unicode.Scalar) -> UInt64 {
-            (self ^ (ones &* UInt64(character.value))) &- ones
-        }
-        let special = equals("\"") | equals("\\") | equals("<") | equals(">") | equals("&")
-        return (self | (self &- ones &* 0x20) | special) & (ones &* 0x80)
-    }
-}
-
-/// Validates UTF-8: shortest encodings, no surrogates, no values above U+10FFFF.
-package enum UTF8Text {
-    /// Returns the length of the encoded character at `position`; 0 if it is invalid.
-    static func sequenceLength(_ text: UnsafeRawBufferPointer, at position: Int) -> Int {
-        func continues(_ offset: Int, _ range: ClosedRange<UInt8> = 0x80...0xBF) -> Bool {
-            position + offset < text.count && range.contains(text[position + offset])
-        }
-        switch text[position] {
-        case 0...0x7F: return 1
-        case 0xC2...0xDF: return continues(1) ? 2 : 0
-        case 0xE0: return continues(1, 0xA0...0xBF) && continues(2) ? 3 : 0
-        case 0xED: return continues(1, 0x80...0x9F) && continues(2) ? 3 : 0
-        case 0xE1...0xEF: return continues(1) && continues(2) ? 3 : 0
-        case 0xF0: return continues(1, 0x90...0xBF) && continues(2) && continues(3) ? 4 : 0
-        case 0xF1...0xF3: return continues(1) && continues(2) && continues(3) ? 4 : 0
-        case 0xF4: return continues(1, 0x80...0x8F) && continues(2) && continues(3) ? 4 : 0
-        default: return 0
-        }
-    }
-
-    static func isReplacement(_ text: UnsafeRawBufferPointer, at position: Int) -> Bool {
-        position + 2 < text.count && text[position] == 0xEF && text[position + 1] == 0xBF
-            && text[position + 2] == 0xBD
-    }
-
-    /// Returns whether the character at `position` is U+2028 or U+2029, which Go escapes in JSON.
-    static func isLineSeparator(_ text: UnsafeRawBufferPointer, at position: Int) -> Bool {
-        position + 2 < text.count && text[position] == 0xE2 && text[position + 1] == 0x80
-            && (text[position + 2] == 0xA8 || text[position + 2] == 0xA9)
-    }
-
-    /// Returns `bytes` with each invalid byte replaced by U+FFFD, as in Go. Swift's own function
-    /// replaces several bytes at once.
-    package static func repaired(_ bytes: Bytes) -> String {
-        let repaired = bytes.withUnsafeBytes { text in
-            var result: [UInt8] = []
-            result.reserveCapacity(text.count)
-            var position = 0
-            while position < text.count {
-                let length = sequenceLength(text, at: position)
-                if length == 0 {
-                    result.append(contentsOf: [0xEF, 0xBF, 0xBD])
-                } else {
-                    result.append(contentsOf: text[position..<position + length])
-                }
-                position += max(length, 1)
-            }
-            return result
-        }
-        return String(decoding: repaired, as: UTF8.self)
+private let asciiEscapes = ByteEscapes { byte in
+    switch Unicode.Scalar(byte) {
+    case "\"": "\\\""
+    case "\\": "\\\\"
+    case "\n": "\\n"
+    case "\r": "\\r"
+    case "\t": "\\t"
+    case "\0"..<" ", "<", ">", "&": "\\u" + String(byte, radix: 16, width: 4)
+    default: nil
     }
 }

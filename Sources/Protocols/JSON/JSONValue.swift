@@ -33,8 +33,7 @@ package indirect enum JSONValue: Sendable, Hashable {
     /// The value of the last member with this name, as in Go's decoder; `nil` if this is no object.
     package subscript(_ name: String) -> JSONValue? {
         guard case .object(let members) = self else { return nil }
-        let wanted = Bytes(name)
-        return members.last { $0.name == wanted }?.value
+        return members.lastIndex { $0.name.equals(name) }.map { members[$0].value }
     }
 
     package var unsigned: UInt64? {

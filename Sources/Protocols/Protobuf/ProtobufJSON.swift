@@ -125,6 +125,19 @@ package enum ProtobufJSON {
     private static let alphabet = Array(
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
 
+    /// The two digits for each number of twelve bits, the first in the low byte.
+    private static let digitPairs: [UInt16] = (0..<4_096).map {
+        UInt16(alphabet[$0 >> 6]) | UInt16(alphabet[$0 & 63]) << 8
+    }
+    /// The value of each digit of both alphabets, and 0xFF for all other bytes.
+    private static let sextets: [UInt8] = (UInt8.min ... .max).map { byte in
+        switch Unicode.Scalar(byte) {
+        case "-": 62
+        case "_": 63
+        default: UInt8(alphabet.firstIndex(of: byte) ?? 0xFF)
+        }
+    }
+
     /// Writes a JSON string of standard base64 with padding.
     package static func writeBase64(_ bytes: Bytes, into output: inout [UInt8]) {
         output.append(UInt8(ascii: "\""))
@@ -135,37 +148,39 @@ package enum ProtobufJSON {
     /// Appends base64 without quotes. A value may be passed in parts, if the size of each part but
     /// the last is a multiple of 3.
     package static func appendBase64(_ bytes: UnsafeRawBufferPointer, to output: inout [UInt8]) {
-        let groups = (bytes.count + 2) / 3
         let start = output.count
-        output.append(contentsOf: repeatElement(0, count: 4 * groups))
-        alphabet.withUnsafeBufferPointer { digits in
-            output.withUnsafeMutableBufferPointer { text in
-                func byte(_ index: Int) -> Int { index < bytes.count ? Int(bytes[index]) : 0 }
-                for group in 0..<groups {
-                    let bits =
-                        byte(3 * group) << 16 | byte(3 * group + 1) << 8 | byte(3 * group + 2)
-                    let place = start + 4 * group
-                    text[place] = digits[bits >> 18]
-                    text[place + 1] = digits[bits >> 12 & 63]
-                    text[place + 2] = digits[bits >> 6 & 63]
-                    text[place + 3] = digits[bits & 63]
+        let count = (bytes.count + 2) / 3 * 4
+        output.append(contentsOf: repeatElement(UInt8(ascii: "="), count: count))
+        digitPairs.withUnsafeBufferPointer { pairs in
+            output.withUnsafeMutableBytes { output in
+                func digits(_ word: UInt32) -> UInt32 {
+                    UInt32(pairs[Int(word >> 20)]) | UInt32(pairs[Int(word >> 8 & 0xFFF)]) << 16
+                }
+                var (read, place) = (0, start)
+                while read &+ 4 <= bytes.count {
+                    let word = bytes.loadUnaligned(fromByteOffset: read, as: UInt32.self).bigEndian
+                    output.storeBytes(
+                        of: digits(word).littleEndian, toByteOffset: place, as: UInt32.self)
+                    (read, place) = (read &+ 3, place &+ 4)
+                }
+                guard read < bytes.count else { return }
+                let rest = UnsafeRawBufferPointer(rebasing: bytes[read...])
+                let last = digits(UInt32(KeyOrder.prefix(rest) >> 32))
+                for offset in 0...rest.count {
+                    output[place + offset] = UInt8(truncatingIfNeeded: last >> (8 * offset))
                 }
             }
-        }
-        for place in output.indices.suffix(3 * groups - bytes.count) {
-            output[place] = UInt8(ascii: "=")
         }
     }
 
     /// Decodes base64 in either alphabet, with or without padding, ignoring line breaks. Returns
     /// `nil` for invalid text.
     package static func readBase64(_ text: Bytes) -> Bytes? {
-        var output: [UInt8] = []
-        output.reserveCapacity(text.count / 4 * 3 + 2)
+        var (output, start) = text.withUnsafeBytes(readGroups)
         var group: UInt32 = 0
         var digits = 0
         var padding = 0
-        for position in 0..<text.count {
+        for position in start..<text.count {
             let byte = text[position]
             if byte == 0x0A || byte == 0x0D { continue }
             if byte == UInt8(ascii: "=") {
@@ -195,28 +210,40 @@ package enum ProtobufJSON {
         return Bytes(output)
     }
 
+    /// Decodes the groups of four digits at the start of `text`, which are usually all but the last
+    /// one. Returns their bytes and their length.
+    private static func readGroups(_ text: UnsafeRawBufferPointer) -> (bytes: [UInt8], read: Int) {
+        var read = 0
+        let bytes = [UInt8](unsafeUninitializedCapacity: text.count / 4 * 3 + 2) { bytes, count in
+            sextets.withUnsafeBufferPointer { sextets in
+                var written = 0
+                var position = 0
+                while position &+ 4 <= text.count {
+                    let (a, b) = (sextets[Int(text[position])], sextets[Int(text[position &+ 1])])
+                    let c = sextets[Int(text[position &+ 2])]
+                    let d = sextets[Int(text[position &+ 3])]
+                    if a | b | c | d > 63 { break }
+                    bytes[written] = a << 2 | b >> 4
+                    bytes[written &+ 1] = b << 4 | c >> 2
+                    bytes[written &+ 2] = c << 6 | d
+                    (position, written) = (position &+ 4, written &+ 3)
+                }
+                (read, count) = (position, written)
+            }
+        }
+        return (bytes, read)
+    }
+
     /// Decodes base64 by the rules of protobuf's Go library: in one of the alphabets, and with
     /// padding if the length of the text is a multiple of four, otherwise without. Returns `nil`
     /// for other text.
     package static func readProtoBase64(_ text: Bytes) -> Bytes? {
-        var digits = 0
-        var padding = 0
-        var isStandard = false
-        var isForURLs = false
-        for byte in text.array {
-            switch byte {
-            case 0x0A, 0x0D: continue
-            case UInt8(ascii: "="): padding += 1
-            case UInt8(ascii: "+"), UInt8(ascii: "/"): isStandard = true
-            case UInt8(ascii: "-"), UInt8(ascii: "_"): isForURLs = true
-            default: break
-            }
-            digits += 1
+        func has(_ digits: String) -> Bool {
+            digits.utf8.contains { text.firstIndex(of: $0) != nil }
         }
+        let breaks = has("\n\r") ? text.array.count { $0 == 0x0A || $0 == 0x0D } : 0
         let isPadded = text.count % 4 == 0
-        guard !(isStandard && isForURLs), isPadded ? digits % 4 == 0 : padding == 0 else {
-            return nil
-        }
+        guard !(has("+/") && has("-_")), isPadded ? breaks % 4 == 0 : !has("=") else { return nil }
         return readBase64(text)
     }
 
@@ -247,13 +274,6 @@ package enum ProtobufJSON {
     }
 
     private static func sextet(_ byte: UInt8) -> UInt32? {
-        switch byte {
-        case UInt8(ascii: "A")...UInt8(ascii: "Z"): UInt32(byte - UInt8(ascii: "A"))
-        case UInt8(ascii: "a")...UInt8(ascii: "z"): UInt32(byte - UInt8(ascii: "a")) + 26
-        case UInt8(ascii: "0")...UInt8(ascii: "9"): UInt32(byte - UInt8(ascii: "0")) + 52
-        case UInt8(ascii: "+"), UInt8(ascii: "-"): 62
-        case UInt8(ascii: "/"), UInt8(ascii: "_"): 63
-        default: nil
-        }
+        sextets[Int(byte)] > 63 ? nil : UInt32(sextets[Int(byte)])
     }
 }

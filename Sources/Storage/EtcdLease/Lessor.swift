@@ -91,7 +91,7 @@ package final class Lessor: Sendable {
     /// The keys attached to a lease, sorted.
     package func keys(of id: Int64) throws(LeaseError) -> [Bytes] {
         guard let keys = state.withLock({ $0.leases[id]?.keys }) else { throw .notFound }
-        return keys.sorted()
+        return keys.radixSorted()
     }
 
     /// The keys attached to a lease, unordered; empty if it does not exist.
@@ -108,7 +108,9 @@ package final class Lessor: Sendable {
             let left = Int64(lease.deadline.nanoseconds(since: now) / 1_000_000_000)
             return (state.isPrimary ? left : lease.ttl, lease.ttl, withKeys ? lease.keys : [])
         }
-        return found.map { LeaseView(ttl: $0.ttl, grantedTTL: $0.granted, keys: $0.keys.sorted()) }
+        return found.map {
+            LeaseView(ttl: $0.ttl, grantedTTL: $0.granted, keys: $0.keys.radixSorted())
+        }
     }
 
     /// Returns the IDs of all leases. On the primary they are sorted by deadline, earliest first.

@@ -81,7 +81,8 @@ extension V2Store {
         let event = V2Event(
             action: change.action, node: view, previous: old?.view(now: change.time, ttlMin: 0),
             storeIndex: currentIndex, isRefresh: change.isRefresh)
-        history.append(event, bytesMax: historyBytesMax)
+        let size = (node?.eventBytes ?? view.savedBytes) + (old?.eventBytes ?? 0)
+        history.append(event, savedBytes: size, bytesMax: historyBytesMax)
         if !event.isRefresh { hub.notify(event, removed: node == nil ? old : nil) }
         if node == nil, let old, !old.items.isEmpty { deleted.append(old) }
         if changes != nil {

@@ -61,19 +61,18 @@ struct V2History: Sendable {
         }
     }
 
-    /// - Parameter bytesMax: the total size beyond which the oldest events are removed.
-    mutating func append(_ event: V2Event, bytesMax: Int) {
-        var event = event
+    /// - Parameters:
+    ///   - savedBytes: that of the event, which would take long to count again.
+    ///   - bytesMax: the total size beyond which the oldest events are removed.
+    mutating func append(_ event: V2Event, savedBytes: Int, bytesMax: Int) {
+        var (event, size) = (event, savedBytes)
         // A large refresh is stored without its values. No watcher receives it, and a short request
         // would otherwise add two copies of a long value.
-        if event.isRefresh,
-            event.node.value?.count ?? 0 > Self.refreshBytesMax
-                || event.savedBytes > Self.refreshBytesMax
-        {
+        if event.isRefresh, size > Self.refreshBytesMax {
             event.node.value = nil
             event.previous = nil
+            size = event.savedBytes
         }
-        let size = event.savedBytes
         while count == Self.capacity || count > 0 && bytes + size > bytesMax { removeOldest() }
         if back < slots.count {
             slots[back] = event

@@ -90,9 +90,30 @@ struct V2Node: Sendable {
     /// Extends a checksum by the ASCII bytes of `text`. etcd's snapshots replace bytes that are not
     /// UTF-8, so the other bytes may differ among healthy members.
     private static func extend(_ checksum: UInt32, with text: Bytes) -> UInt32 {
-        let isASCII = text.withBuffer { $0.reduce(0, |) < 0x80 }
-        return CRC32C.extend(
-            checksum, with: isASCII ? text : Bytes(text.array.filter { $0 < 0x80 }))
+        text.withUnsafeBytes { text in
+            let end = UTF8Text.endOfASCII(in: text)
+            let start = CRC32C.extend(
+                checksum, with: UnsafeRawBufferPointer(rebasing: text[..<end]))
+            if end == text.count { return start }
+            return withUnsafeTemporaryAllocation(of: UInt8.self, capacity: text.count - end) {
+                kept in
+                var (position, count) = (end, 0)
+                while position < text.count {
+                    let byte = text[position]
+                    kept[count] = byte
+                    count &+= Int(~byte >> 7)
+                    position &+= 1
+                }
+                return CRC32C.extend(
+                    start, with: UnsafeRawBufferPointer(start: kept.baseAddress, count: count))
+            }
+        }
+    }
+
+    /// The size of the node in a saved event. It is known for a file, whose value may be long.
+    var eventBytes: Int {
+        kind == .file
+            ? totals.bytes - name.bytes.escapedCount : V2Store.nodeBytes + path.escapedCount
     }
 
     var isDirectory: Bool { kind == .directory }

@@ -49,6 +49,11 @@ extension V2Store {
         2 * (nodeBytes + path.escapedCount + value.escapedCount)
     }
 
+    /// Returns an upper bound of `cost`, without reading the bytes.
+    package static func costMax(of path: Bytes, value: Bytes) -> Int {
+        2 * (nodeBytes + Bytes.escapeBytesMax * (path.count + value.count))
+    }
+
     /// Returns whether creating the missing parent directories of `path` would take far more space
     /// than the path itself. Each saved directory repeats its whole path.
     ///
@@ -75,7 +80,7 @@ extension V2Event {
 }
 
 extension V2NodeView {
-    fileprivate var savedBytes: Int {
+    var savedBytes: Int {
         V2Store.nodeBytes + key.escapedCount + (value?.escapedCount ?? 0)
     }
 }

@@ -20,10 +20,11 @@ enum ChildProcess {
         var hasRun = false
     }
 
-    /// Sets up the signals, and notes the inherited file descriptors. Call it before this process
-    /// opens a file or a socket.
-    static func prepare() {
-        process_note_inherited_descriptors()
+    /// Notes the file descriptors that child processes inherit. A command that starts any must call
+    /// it before it opens a file or a socket.
+    static func noteInheritedDescriptors() { process_note_inherited_descriptors() }
+
+    static func prepareSignals() {
         // If SIGCHLD is ignored, the system discards the exit status of child processes.
         signal(SIGCHLD, SIG_DFL)
         // Go ignores these. They may be sent to the process group, and meant for the command.

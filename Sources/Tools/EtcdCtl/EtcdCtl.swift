@@ -44,21 +44,21 @@ package struct EtcdCtl: Sendable {
     ///     name of etcd's client.
     /// - Returns: the exit code.
     package func run(arguments: [String], calledAs: String? = nil) async -> Int32 {
-        ChildProcess.prepare()
+        ChildProcess.prepareSignals()
         let arguments = ArgumentText.ofProcess(last: arguments.count)
         let version = getenv("ETCDCTL_API").map { String(cString: $0) } ?? ""
         unsetenv("ETCDCTL_API")
-        let v2 = V2Program(backup: v2Backup)
         switch version {
         case "", "3":
             var v3 = V3Program.program(calledAs: calledAs, offline: offline, backups: backups)
-            if v2.accepts(arguments) {
-                v3.errorEnding =
+            v3.errorEnding = { [v2Backup] in
+                guard V2Program(backup: v2Backup).accepts(arguments) else { return "" }
+                return
                     "This command line is for the v2 API, which was the default until etcdctl 3.3. "
                     + "Set ETCDCTL_API=2 for the whole script.\n"
             }
             return await v3.run(arguments)
-        case "2": return await v2.run(arguments, calledAs: calledAs)
+        case "2": return await V2Program(backup: v2Backup).run(arguments, calledAs: calledAs)
         default:
             ToolOutput.writeError("unsupported API version \(version)\n")
             return ToolExit.failure

@@ -10,8 +10,8 @@ package struct ToolProgram: Sendable {
     package var describesCommands = false
     /// The last line of help texts.
     package var helpEnding = ""
-    /// The last line of the report about an invalid command line.
-    package var errorEnding = ""
+    /// Returns the last line of the report about an invalid command line.
+    package var errorEnding: @Sendable () -> String = { "" }
     package var errorStyle = ErrorStyle.brief
     /// How the user has called the root command, if not by its name; such as `etcd-swift ctl`.
     package var calledAs: String?
@@ -100,7 +100,7 @@ package struct ToolProgram: Sendable {
     private func reject(_ error: ValueError, advice: String) -> Int32 {
         let line = "Error: \(error)\n"
         ToolOutput.writeError(
-            line + advice + (errorStyle == .usageAndError ? line : "") + errorEnding)
+            line + advice + (errorStyle == .usageAndError ? line : "") + errorEnding())
         return ToolExit.failure
     }
 

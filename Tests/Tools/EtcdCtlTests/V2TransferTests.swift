@@ -34,7 +34,7 @@ struct V2TransferTests {
 
     @Test("only etcd's escape of a replaced byte is marked")
     func replacements() {
-        func marked(_ json: String) -> [UInt8]? { V2UndoKeys.markingReplacements(in: json.utf8) }
+        func marked(_ json: String) -> [UInt8]? { V2UndoKeys.markingReplacements(in: Bytes(json)) }
         #expect(marked(#"\\ufffd \n \u003c \#u{FFFD}"#) == nil)
         #expect(marked(#"a\\\ufffdb"#) == Array(#"a\\"#.utf8) + [0xFF, 0x62])
     }

@@ -42,13 +42,10 @@ package struct GatewayJSON: Sendable {
 
     private static func first(in bytes: Bytes) throws(JSONScanner.Failure) -> Bytes {
         var scanner = JSONScanner()
-        for position in 0..<bytes.count {
-            switch try scanner.feed(bytes[position]) {
-            case .proceed: break
-            case .ended: return bytes.prefix(position + 1)
-            case .endedBefore: return bytes.prefix(position)
-            }
+        let end = try bytes.withUnsafeBytes { text throws(JSONScanner.Failure) in
+            try scanner.feed(text, from: 0)
         }
+        if let end { return bytes.prefix(end) }
         return try scanner.feedEnd() ? bytes : Bytes("{}")
     }
 

@@ -162,15 +162,11 @@ final class GatewayRequests: HTTPBodySink {
     }
 
     private func nextLength() throws(JSONScanner.Failure) -> Int? {
-        let view = pending.readableBytesView
-        for position in scanned..<view.count {
-            switch try scanner.feed(view[view.startIndex + position]) {
-            case .proceed: break
-            case .ended: return position + 1
-            case .endedBefore: return position
-            }
+        let end = pending.withUnsafeReadableBytes { text in
+            Result { () throws(JSONScanner.Failure) in try scanner.feed(text, from: scanned) }
         }
-        scanned = view.count
+        if let length = try end.get() { return length }
+        scanned = pending.readableBytes
         if hasEnded, try scanner.feedEnd() { return scanned }
         if !scanner.isInside {
             // Whitespace between messages.

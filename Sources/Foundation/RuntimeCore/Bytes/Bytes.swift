@@ -74,6 +74,20 @@ package struct Bytes: Sendable {
         withUnsafeBytes { String(decoding: $0, as: UTF8.self) }
     }
 
+    /// Returns the position of the first `byte` from `from` on.
+    package func firstIndex(of byte: UInt8, from: Int = 0) -> Int? {
+        withUnsafeBytes { $0.position(of: byte, from: from) }
+    }
+
+    /// Returns whether the content equals `text`. Unlike `== Bytes(text)`, it allocates no memory.
+    package func equals(_ text: String) -> Bool {
+        guard count == text.utf8.count else { return false }
+        var text = text
+        return text.withUTF8 { text in
+            withUnsafeBytes { KeyOrder.compare($0, UnsafeRawBufferPointer(text)) == 0 }
+        }
+    }
+
     /// Calls `body` with the content, without a copy. The pointer is valid only during the call.
     @inlinable
     package func withUnsafeBytes<Result, Failure: Error>(
@@ -122,6 +136,17 @@ extension Bytes: ExpressibleByArrayLiteral, CustomStringConvertible {
 
     @usableFromInline
     package var description: String { "Bytes(\(count))" }
+}
+
+extension UnsafeRawBufferPointer {
+    /// Returns the position of the first `byte` from `from` on. `firstIndex(of:)` would look at one
+    /// byte at a time.
+    package func position(of byte: UInt8, from: Int = 0) -> Int? {
+        guard from < count, let baseAddress else { return nil }
+        return memchr(baseAddress + from, CInt(byte), count - from).map {
+            UnsafeRawPointer($0) - baseAddress
+        }
+    }
 }
 
 extension [UInt8] {

@@ -83,7 +83,7 @@ package struct HTTPProxyChoice: Sendable {
     package static func basic(_ user: String) -> String {
         // The password may have any bytes.
         let plain =
-            (try? PercentCoding.decode(user.utf8, plusIsSpace: false).array) ?? Array(user.utf8)
+            (try? PercentCoding.decode(Bytes(user), plusIsSpace: false).array) ?? Array(user.utf8)
         let colon = UInt8(ascii: ":")
         return "Basic "
             + Data(plain.contains(colon) ? plain : plain + [colon]).base64EncodedString()

@@ -58,12 +58,12 @@ extension ClientBootstrap {
     {
         let connected: EventLoopFuture<any Channel>
         switch address {
+        case .tcp(let host, let port, _) where IPText.bytes(host) != nil:
+            connected = loop.makeCompletedFuture { try SocketAddress(ipAddress: host, port: port) }
+                .flatMap { setup(ClientBootstrap(group: loop)).withTCPOptions().connect(to: $0) }
         case .tcp(let host, let port, _):
-            let found =
-                IPText.bytes(host) != nil
-                ? loop.makeSucceededFuture([host])
-                : HostLookup.shared.result(for: host, on: loop) { HostAddresses.lookUp(host) }
-                    .flatMapResult { $0 }
+            let found = HostLookup.shared.result(for: host, on: loop) { HostAddresses.lookUp(host) }
+                .flatMapResult { $0 }
             connected = found.flatMap { _ in
                 setup(ClientBootstrap(group: loop)).withTCPOptions()
                     .resolver(Resolved(found: found)).connect(host: host, port: port)

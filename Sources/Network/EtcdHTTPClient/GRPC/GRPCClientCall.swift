@@ -203,7 +203,7 @@ package final class GRPCClientCall {
         } else if name.equals("grpc-status") {
             grpcStatus = Int(text()) ?? GRPCStatus.Code.unknown.rawValue
         } else if name.equals("grpc-message") {
-            let decoded = try? PercentCoding.decode(value, plusIsSpace: false)
+            let decoded = try? PercentCoding.decode(Bytes(Array(value)), plusIsSpace: false)
             grpcMessage = decoded?.text ?? text()
         }
     }

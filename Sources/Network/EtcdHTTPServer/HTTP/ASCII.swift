@@ -40,16 +40,6 @@ enum ASCII {
         return bad == 0
     }
 
-    /// The first position of `byte` at or after `start`.
-    static func index(
-        of byte: UInt8, in bytes: UnsafeRawBufferPointer, from start: Int = 0
-    ) -> Int? {
-        guard start < bytes.count, let base = bytes.baseAddress,
-            let found = memchr(base + start, Int32(byte), bytes.count - start)
-        else { return nil }
-        return UnsafeRawPointer(found) - base
-    }
-
     static func isDigit(_ byte: UInt8) -> Bool {
         byte >= UInt8(ascii: "0") && byte <= UInt8(ascii: "9")
     }

@@ -2,6 +2,7 @@
 
 import EtcdNet
 import NIOCore
+import RuntimeCore
 
 struct HTTP1BodyDecoder {
     enum Step {
@@ -86,7 +87,7 @@ struct HTTP1BodyDecoder {
         var size = 0
         var digits = 0
         for byte in line.readableBytesView {
-            guard let digit = PercentCoding.hexValue(byte) else {
+            guard let digit = HexDigit.value(of: byte) else {
                 // A chunk extension, or blanks before one, is ignored.
                 guard digits > 0, byte == UInt8(ascii: ";") || HTTP1HeadParser.isBlank(byte) else {
                     throw .malformed
@@ -108,7 +109,7 @@ struct HTTP1BodyDecoder {
     private func line(
         from input: inout ByteBuffer, atMost limit: Int
     ) throws(HTTP1ErrorResponse) -> ByteBuffer? {
-        let end = input.withUnsafeReadableBytes { ASCII.index(of: ASCII.lineFeed, in: $0) }
+        let end = input.withUnsafeReadableBytes { $0.position(of: ASCII.lineFeed) }
         guard let end else {
             guard input.readableBytes <= limit else { throw .malformed }
             return nil

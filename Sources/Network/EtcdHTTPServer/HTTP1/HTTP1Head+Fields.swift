@@ -1,8 +1,10 @@
 //  Parses header fields, and evaluates those that determine the framing.
 
+import RuntimeCore
+
 extension HTTP1HeadParser {
     mutating func parseField(_ line: UnsafeRawBufferPointer) throws(HTTP1ErrorResponse) {
-        guard let colon = ASCII.index(of: ASCII.colon, in: line) else { throw .malformed }
+        guard let colon = line.position(of: ASCII.colon) else { throw .malformed }
         let name = UnsafeRawBufferPointer(rebasing: line[..<colon])
         let value = Self.trimmed(UnsafeRawBufferPointer(rebasing: line[(colon + 1)...]))
         // Go ignores a field without a name.
@@ -67,7 +69,7 @@ extension HTTP1HeadParser {
     static func hasToken(_ value: UnsafeRawBufferPointer, _ token: StaticString) -> Bool {
         var start = 0
         while start <= value.count {
-            let end = ASCII.index(of: UInt8(ascii: ","), in: value, from: start) ?? value.count
+            let end = value.position(of: UInt8(ascii: ","), from: start) ?? value.count
             let part = trimmed(UnsafeRawBufferPointer(rebasing: value[start..<end]))
             if ASCII.equals(part, token) { return true }
             start = end + 1

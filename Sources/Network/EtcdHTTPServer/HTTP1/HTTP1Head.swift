@@ -2,6 +2,7 @@
 //  Go's net/http, and its error responses are identical.
 
 import EtcdNet
+import RuntimeCore
 
 /// The response to an invalid request, after which the connection closes.
 struct HTTP1ErrorResponse: Error, Equatable {
@@ -117,7 +118,7 @@ struct HTTP1HeadParser {
     // MARK: Lines
 
     private func lineEnd(in bytes: UnsafeRawBufferPointer, from start: Int) -> Int {
-        ASCII.index(of: ASCII.lineFeed, in: bytes, from: start) ?? bytes.count
+        bytes.position(of: ASCII.lineFeed, from: start) ?? bytes.count
     }
 
     private func line(
@@ -158,8 +159,8 @@ extension HTTP1HeadParser {
     mutating func parseRequestLine(
         _ line: UnsafeRawBufferPointer
     ) throws(HTTP1ErrorResponse) {
-        guard let methodEnd = ASCII.index(of: ASCII.space, in: line),
-            let targetEnd = ASCII.index(of: ASCII.space, in: line, from: methodEnd + 1)
+        guard let methodEnd = line.position(of: ASCII.space),
+            let targetEnd = line.position(of: ASCII.space, from: methodEnd + 1)
         else { throw .malformed }
         let method = UnsafeRawBufferPointer(rebasing: line[..<methodEnd])
         let target = UnsafeRawBufferPointer(rebasing: line[(methodEnd + 1)..<targetEnd])
@@ -234,7 +235,7 @@ extension HTTP1HeadParser {
     }
 
     private func checkPath(_ target: UnsafeRawBufferPointer) throws(HTTP1ErrorResponse) {
-        guard ASCII.index(of: UInt8(ascii: "%"), in: target) != nil else { return }
+        guard target.position(of: UInt8(ascii: "%")) != nil else { return }
         let end = target.firstIndex(of: UInt8(ascii: "?")) ?? target.count
         guard PercentCoding.isValid(path: UnsafeRawBufferPointer(rebasing: target[..<end])) else {
             throw .malformed

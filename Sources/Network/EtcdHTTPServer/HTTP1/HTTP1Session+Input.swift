@@ -78,7 +78,7 @@ extension HTTP1Session {
     /// Returns the length up to and including the first empty line. The next search resumes where
     /// this one ended.
     private func endOfHead(in raw: UnsafeRawBufferPointer) -> Int? {
-        while let end = ASCII.index(of: ASCII.lineFeed, in: raw, from: scanned) {
+        while let end = raw.position(of: ASCII.lineFeed, from: scanned) {
             let length = end - lineStart
             scanned = end + 1
             if length == 0 || (length == 1 && raw[lineStart] == ASCII.carriageReturn) {

@@ -47,6 +47,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
 
     override func handlerAdded(context: ChannelHandlerContext) {
         super.handlerAdded(context: context)
+        if !info.isTLS { writer = SocketWriter(context.channel) }
         if loop.isDraining { drain() }
     }
 

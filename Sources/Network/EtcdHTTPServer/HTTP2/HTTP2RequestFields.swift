@@ -3,6 +3,7 @@
 
 import EtcdNet
 import NIOHTTP1
+import RuntimeCore
 
 struct HTTP2RequestFields {
     private(set) var method = ""
@@ -52,7 +53,7 @@ struct HTTP2RequestFields {
             guard raw.first == ASCII.slash else {
                 return method == "CONNECT" || (method == "OPTIONS" && ASCII.equals(raw, "*"))
             }
-            let end = ASCII.index(of: UInt8(ascii: "?"), in: raw) ?? raw.count
+            let end = raw.position(of: UInt8(ascii: "?")) ?? raw.count
             return PercentCoding.isValid(path: UnsafeRawBufferPointer(rebasing: raw[..<end]))
         }
         guard isValid else { return nil }

@@ -40,6 +40,8 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
 
     // Output.
     final var output = ByteBuffer()
+    /// Set for a connection without TLS whose socket has had no other handler that writes.
+    final var writer: SocketWriter?
     final var hasUnflushedWrites = false
     final var channelIsWritable = true
     private final var isQueuedForFlush = false
@@ -295,7 +297,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         guard let context else { return }
         switch closing {
         case .no:
-            writeOutput(context)
+            writeOutput(context, isLast: true)
             // The high-water mark may have been lower when the writer has checked it.
             let mayHaveBeenFull = exchange(&unflushedBytes, with: 0) > MemoryBudget.smallBytes
             if hasUnflushedWrites {
@@ -325,19 +327,25 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         flushSoon()
     }
 
-    private final func writeOutput(_ context: ChannelHandlerContext) {
+    /// - Parameter isLast: whether a flush follows.
+    private final func writeOutput(_ context: ChannelHandlerContext, isLast: Bool = false) {
         guard output.readableBytes > 0 else { return }
         let buffer = output
         output = ByteBuffer()
-        write(buffer, to: context)
+        write(buffer, to: context, isAlone: isLast && !hasUnflushedWrites)
         if channelIsWritable { loop.recycle(buffer) }
     }
 
-    private final func write(_ buffer: ByteBuffer, to context: ChannelHandlerContext) {
-        hasUnflushedWrites = true
+    /// - Parameter isAlone: whether the next flush would send nothing else.
+    private final func write(
+        _ buffer: ByteBuffer, to context: ChannelHandlerContext, isAlone: Bool = false
+    ) {
         unflushedBytes += buffer.readableBytes
         queuedBytes += buffer.capacity
         memory.transferredBytes += buffer.readableBytes
+        if let writer, isAlone { return writer.write(buffer, orQueueIn: context) }
+        hasUnflushedWrites = true
+        if let writer { return writer.queue(buffer, in: context) }
         context.write(wrapOutboundOut(buffer), promise: nil)
     }
 

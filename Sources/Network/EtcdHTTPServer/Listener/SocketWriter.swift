@@ -27,8 +27,14 @@ final class SocketWriter {
         if sent == buffer.readableBytes { return }
         var rest = buffer
         rest.moveReaderIndex(forwardBy: sent)
+        queue(rest, in: context)
+        context.flush()
+    }
+
+    /// Adds `buffer` to NIO's queue, which sends it with others at the next flush of `context`.
+    func queue(_ buffer: ByteBuffer, in context: ChannelHandlerContext) {
         queuedWrites += 1
-        context.writeAndFlush(NIOAny(rest)).assumeIsolated().whenComplete { _ in
+        context.write(NIOAny(buffer)).assumeIsolated().whenComplete { _ in
             self.queuedWrites -= 1
         }
     }

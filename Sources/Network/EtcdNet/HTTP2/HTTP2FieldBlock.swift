@@ -2,6 +2,7 @@
 
 package import CNGHTTP2
 package import NIOHTTP1
+import RuntimeCore
 
 /// Header fields as pointers into one block of memory.
 package struct HTTP2FieldBlock {
@@ -65,13 +66,7 @@ package struct HTTP2FieldBlock {
         let start = text.count
         let name: StaticString = "grpc-message"
         name.withUTF8Buffer { text.append(contentsOf: $0) }
-        for byte in message.utf8 {
-            if byte >= 0x20, byte <= 0x7E, byte != UInt8(ascii: "%") {
-                text.append(byte)
-            } else {
-                PercentCoding.append(byte, to: &text)
-            }
-        }
+        text.append(contentsOf: PercentCoding.encode(grpcMessage: message))
         lengths.append(
             (name.utf8CodeUnitCount, text.count - start - name.utf8CodeUnitCount))
     }

@@ -5,113 +5,97 @@ package import RuntimeCore
 package enum PercentCoding {
     /// Decodes each `%XX`, and replaces `+` by a space if `plusIsSpace` is set. The error for an
     /// invalid escape quotes up to three bytes from the percent sign on, as Go does.
-    package static func decode(
-        _ text: some Collection<UInt8>, plusIsSpace: Bool
-    ) throws(TargetError) -> Bytes {
-        var decoded: [UInt8] = []
-        decoded.reserveCapacity(text.count)
-        var index = text.startIndex
-        while index != text.endIndex {
-            let byte = text[index]
-            switch byte {
-            case UInt8(ascii: "%"):
-                let escape = Array(text[index...].prefix(3))
-                guard escape.count == 3, let high = hexValue(escape[1]),
-                    let low = hexValue(escape[2])
-                else { throw .escape(escape) }
-                decoded.append(high << 4 | low)
-                index = text.index(index, offsetBy: 3)
-            case UInt8(ascii: "+") where plusIsSpace:
-                decoded.append(UInt8(ascii: " "))
-                index = text.index(after: index)
-            default:
-                decoded.append(byte)
-                index = text.index(after: index)
+    package static func decode(_ text: Bytes, plusIsSpace: Bool) throws(TargetError) -> Bytes {
+        let (percent, plus) = (UInt8(ascii: "%"), UInt8(ascii: "+"))
+        guard text.firstIndex(of: percent) != nil || plusIsSpace && text.firstIndex(of: plus) != nil
+        else { return text }
+        var position = 0
+        let decoded = text.withUnsafeBytes { text in
+            [UInt8](unsafeUninitializedCapacity: text.count) { output, count in
+                (position, count) = decode(text, to: output, plus: plusIsSpace ? 0x20 : plus)
             }
+        }
+        guard position == text.count else {
+            throw .escape(text.dropFirst(position).prefix(3).array)
         }
         return Bytes(decoded)
     }
 
+    /// Decodes `text` up to its first invalid escape, and writes `plus` for each plus sign.
+    private static func decode(
+        _ text: UnsafeRawBufferPointer, to output: UnsafeMutableBufferPointer<UInt8>, plus: UInt8
+    ) -> (read: Int, written: Int) {
+        var (read, written) = (0, 0)
+        while read < text.count {
+            let byte = text[read]
+            if byte == UInt8(ascii: "%") {
+                guard let decoded = escapedByte(in: text, at: read) else { break }
+                output[written] = decoded
+                read &+= 3
+            } else {
+                output[written] = byte == UInt8(ascii: "+") ? plus : byte
+                read &+= 1
+            }
+            written &+= 1
+        }
+        return (read, written)
+    }
+
+    /// Returns the byte that the percent sign at `position` stands for; `nil` if it is invalid.
+    private static func escapedByte(in text: UnsafeRawBufferPointer, at position: Int) -> UInt8? {
+        guard position &+ 2 < text.count, let high = HexDigit.value(of: text[position &+ 1]),
+            let low = HexDigit.value(of: text[position &+ 2])
+        else { return nil }
+        return high << 4 | low
+    }
+
     /// The text with its `%XX` decoded; `nil` if one of them is invalid.
     package static func decoded(_ text: String) -> String? {
-        try? decode(text.utf8, plusIsSpace: false).text
+        try? decode(Bytes(text), plusIsSpace: false).text
     }
 
     /// Whether every percent sign in `path` begins a valid escape.
     package static func isValid(path: UnsafeRawBufferPointer) -> Bool {
-        var index = 0
-        while index < path.count {
-            if path[index] == UInt8(ascii: "%") {
-                guard index + 2 < path.count, hexValue(path[index + 1]) != nil,
-                    hexValue(path[index + 2]) != nil
-                else { return false }
-                index += 3
-            } else {
-                index += 1
-            }
+        var start = 0
+        while let position = path.position(of: UInt8(ascii: "%"), from: start) {
+            if escapedByte(in: path, at: position) == nil { return false }
+            start = position + 3
         }
         return true
     }
 
-    package static func hexValue(_ byte: UInt8) -> UInt8? {
-        switch byte {
-        case UInt8(ascii: "0")...UInt8(ascii: "9"): byte - UInt8(ascii: "0")
-        case UInt8(ascii: "a")...UInt8(ascii: "f"): byte - UInt8(ascii: "a") + 10
-        case UInt8(ascii: "A")...UInt8(ascii: "F"): byte - UInt8(ascii: "A") + 10
-        default: nil
-        }
+    private static let nonASCIIEscapes = escapes { $0 < 0x80 }
+    private static let pathEscapes = escapes { isUnreserved($0) || "$&+,/:;=@".utf8.contains($0) }
+    private static let messageEscapes = escapes { 0x20...0x7E ~= $0 && $0 != UInt8(ascii: "%") }
+    private static let formEscapes = escapes(keeping: isUnreserved)
+
+    /// Returns a table that writes `%XX` for all bytes but some.
+    private static func escapes(keeping isKept: (UInt8) -> Bool) -> ByteEscapes {
+        ByteEscapes { isKept($0) ? nil : "%" + String($0, radix: 16, width: 2).uppercased() }
     }
 
-    /// Appends `%XX`.
-    static func append(_ byte: UInt8, to text: inout [UInt8]) {
-        let digits: StaticString = "0123456789ABCDEF"
-        text.append(UInt8(ascii: "%"))
-        text.append(digits.utf8Start[Int(byte >> 4)])
-        text.append(digits.utf8Start[Int(byte & 15)])
+    private static func isUnreserved(_ byte: UInt8) -> Bool {
+        switch Unicode.Scalar(byte) {
+        case "a"..."z", "A"..."Z", "0"..."9", "-", ".", "_", "~": true
+        default: false
+        }
     }
 
     /// Percent-encodes the bytes outside of ASCII, which may be invalid UTF-8.
     package static func escapedNonASCII(_ bytes: some Sequence<UInt8>) -> [UInt8] {
-        bytes.reduce(into: []) { text, byte in
-            if byte < 0x80 { text.append(byte) } else { append(byte, to: &text) }
-        }
+        nonASCIIEscapes.escaped(Bytes(Array(bytes))).array
     }
+
+    /// Encodes the value of the field `grpc-message`: printable ASCII but `%` stays unchanged.
+    static func encode(grpcMessage text: String) -> Bytes { messageEscapes.escaped(Bytes(text)) }
 
     /// Encodes a path as Go does in a URL, for example for a `Location` header. Unreserved bytes
     /// and `$&+,/:;=@` stay unchanged, and every other byte becomes `%XX`.
-    package static func encode(path: Bytes) -> String {
-        var encoded: [UInt8] = []
-        encoded.reserveCapacity(path.count)
-        for position in 0..<path.count {
-            let byte = path[position]
-            switch byte {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "_"),
-                UInt8(ascii: "."), UInt8(ascii: "~"), UInt8(ascii: "$"), UInt8(ascii: "&"),
-                UInt8(ascii: "+"), UInt8(ascii: ","), UInt8(ascii: "/"), UInt8(ascii: ":"),
-                UInt8(ascii: ";"), UInt8(ascii: "="), UInt8(ascii: "@"):
-                encoded.append(byte)
-            default:
-                append(byte, to: &encoded)
-            }
-        }
-        return String(decoding: encoded, as: UTF8.self)
-    }
+    package static func encode(path: Bytes) -> String { pathEscapes.escaped(path).text }
 
     /// Encodes a name or a value for a query or a form. Unreserved bytes stay unchanged, and every
     /// other byte becomes `%XX`.
-    package static func encode(form text: Bytes) -> String {
-        let encoded = text.array.reduce(into: [UInt8]()) { encoded, byte in
-            switch byte {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "."),
-                UInt8(ascii: "_"), UInt8(ascii: "~"):
-                encoded.append(byte)
-            default: append(byte, to: &encoded)
-            }
-        }
-        return String(decoding: encoded, as: UTF8.self)
-    }
+    package static func encode(form text: Bytes) -> String { formEscapes.escaped(text).text }
 }
 
 package enum PathCleaning {

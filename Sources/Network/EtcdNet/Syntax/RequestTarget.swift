@@ -33,8 +33,7 @@ package struct RequestTarget: Sendable, Equatable {
 
     /// The path with its percent escapes decoded; `+` is unchanged.
     package func decodedPath() throws(TargetError) -> Bytes {
-        guard rawPath.utf8.contains(UInt8(ascii: "%")) else { return Bytes(rawPath) }
-        return try PercentCoding.decode(rawPath.utf8, plusIsSpace: false)
+        try PercentCoding.decode(Bytes(rawPath), plusIsSpace: false)
     }
 }
 
@@ -58,35 +57,27 @@ package struct FormFields: Sendable {
                 error = error ?? .tooManyFields
                 return
             }
-            var end = start
-            while end < encoded.count, encoded[end] != UInt8(ascii: "&") { end += 1 }
+            let end = encoded.firstIndex(of: UInt8(ascii: "&"), from: start) ?? encoded.count
             if end > start { add(encoded[start..<end]) }
             start = end + 1
         }
     }
 
     private mutating func add(_ pair: Bytes) {
-        let hasSemicolon = pair.withUnsafeBytes { $0.contains(UInt8(ascii: ";")) }
-        guard !hasSemicolon else {
+        guard pair.firstIndex(of: UInt8(ascii: ";")) == nil else {
             error = error ?? .semicolon
             return
         }
-        let equals = pair.withUnsafeBytes { $0.firstIndex(of: UInt8(ascii: "=")) }
+        let equals = pair.firstIndex(of: UInt8(ascii: "="))
         do throws(TargetError) {
-            let name = try Self.decode(pair[0..<(equals ?? pair.count)])
+            let name = try PercentCoding.decode(
+                pair.prefix(equals ?? pair.count), plusIsSpace: true)
             let value = try equals.map { at throws(TargetError) in
-                try Self.decode(pair.dropFirst(at + 1))
+                try PercentCoding.decode(pair.dropFirst(at + 1), plusIsSpace: true)
             }
             fields.append((name, value ?? .empty))
         } catch let failure {
             error = error ?? failure
         }
-    }
-
-    private static func decode(_ bytes: Bytes) throws(TargetError) -> Bytes {
-        let isPlain = bytes.withUnsafeBytes { raw in
-            !raw.contains { $0 == UInt8(ascii: "%") || $0 == UInt8(ascii: "+") }
-        }
-        return isPlain ? bytes : try PercentCoding.decode(bytes.array, plusIsSpace: true)
     }
 }

@@ -73,8 +73,10 @@ package final class V2Requests: Sendable {
         let isRefresh = request.refresh == true && request.previousExists != false
         guard request.method == .post || request.method == .put && !isRefresh else { return true }
         if replica.v3.isMemoryFull, v2State.grows(by: request) { return false }
-        return replica.v3.quota.admits(
-            cost: V2Store.cost(of: request.path, value: request.value), inUse: v2State.savedBytes)
+        let (quota, inUse) = (replica.v3.quota, v2State.savedBytes)
+        let (path, value) = (request.path, request.value)
+        return quota.admits(cost: V2Store.costMax(of: path, value: value), inUse: inUse)
+            || quota.admits(cost: V2Store.cost(of: path, value: value), inUse: inUse)
     }
 
     // MARK: Equal copies

@@ -45,7 +45,7 @@ extension RevisionView {
                 }
             // All keys get the same sort value, so they stay in the order in which they are
             // visited.
-            default: try select(query) { _ in 0 }
+            default: try select(query) { _ in Int64(0) }
             }
         if cutsFirst, selected.count > limit { selected.count = try count(range, at: main) }
         return selected
@@ -61,7 +61,7 @@ extension RevisionView {
         let budget: ResponseBudget
     }
 
-    private func select<Value: Comparable>(
+    private func select<Value: RadixKey>(
         _ query: RangeQuery, by value: (Candidate) throws(MVCCError) -> Value
     ) throws(MVCCError) -> Selected {
         var selection = RangeSelection<Value>(
@@ -129,10 +129,9 @@ struct RangeOrder: Equatable {
 /// member.
 ///
 /// It holds at most twice as many elements as the limit, or about a thousand if the limit is small.
-struct RangeSelection<Value: Comparable> {
+struct RangeSelection<Value: RadixKey> {
     private struct Element {
         let value: Value
-        let position: Int
         let revision: Revision
     }
 
@@ -141,9 +140,9 @@ struct RangeSelection<Value: Comparable> {
     private let limit: Int
     private let isDescending: Bool
     private var elements: [Element] = []
-    /// The last of the first `limit` elements so far. Elements that do not precede it are dropped
-    /// at once.
-    private var last: Element?
+    /// The last value of the first `limit` elements so far. Elements that do not precede it are
+    /// dropped at once.
+    private var last: Value?
     /// The number of added keys.
     private(set) var count = 0
 
@@ -153,13 +152,14 @@ struct RangeSelection<Value: Comparable> {
     }
 
     /// The memory of the elements, with the buffer that sorting them needs.
-    var memoryBytes: Int { (elements.count + elements.count / 2) * MemoryLayout<Element>.stride }
+    var memoryBytes: Int {
+        elements.count * (2 * MemoryLayout<Element>.stride + RadixSort.bytesPerElement)
+    }
 
     mutating func add(_ value: Value, _ revision: Revision) {
-        let element = Element(value: value, position: count, revision: revision)
         count += 1
-        if let last, !isBefore(element, last) { return }
-        elements.append(element)
+        if let last, isDescending ? value <= last : value >= last { return }
+        elements.append(Element(value: value, revision: revision))
         if elements.count / 2 >= max(limit, Self.elementsMin) { cut() }
     }
 
@@ -170,16 +170,9 @@ struct RangeSelection<Value: Comparable> {
     }
 
     private mutating func cut() {
-        elements.sort(by: isBefore)
+        elements = elements.sorted(byKey: \.value, isDescending: isDescending)
         guard elements.count >= limit else { return }
         elements.removeLast(elements.count - limit)
-        last = elements.last
-    }
-
-    private func isBefore(_ left: Element, _ right: Element) -> Bool {
-        if left.value != right.value {
-            return isDescending ? left.value > right.value : left.value < right.value
-        }
-        return left.position < right.position
+        last = elements.last?.value
     }
 }

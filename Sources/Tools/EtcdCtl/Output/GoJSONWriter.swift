@@ -8,7 +8,8 @@ import RuntimeCore
 
 /// Writes the members of one object, without braces. Omits zero values.
 struct GoJSONWriter: FieldVisitor {
-    private(set) var output: [UInt8] = []
+    private var output: [UInt8] = []
+    private var hasMembers = false
 
     static func members(of message: some ProtobufMessage) -> [UInt8] {
         var writer = GoJSONWriter()
@@ -16,31 +17,36 @@ struct GoJSONWriter: FieldVisitor {
         return writer.output
     }
 
-    static func object(_ message: some ProtobufMessage) -> [UInt8] {
-        [UInt8(ascii: "{")] + members(of: message) + [UInt8(ascii: "}")]
+    /// Appends a message as an object.
+    static func write(_ message: some ProtobufMessage, into output: inout [UInt8]) {
+        var writer = GoJSONWriter(output: exchange(&output, with: []))
+        writer.output.append(UInt8(ascii: "{"))
+        message.show(to: &writer)
+        writer.output.append(UInt8(ascii: "}"))
+        swap(&output, &writer.output)
     }
 
     private mutating func begin(_ name: StaticString) {
-        if !output.isEmpty { output.append(UInt8(ascii: ",")) }
-        output += "\"\(name)\":".utf8
+        if exchange(&hasMembers, with: true) { output.append(UInt8(ascii: ",")) }
+        output.appendName(name)
     }
 
-    private mutating func write(_ name: StaticString, _ value: some CustomStringConvertible) {
+    private mutating func write(_ name: StaticString, _ value: some FixedWidthInteger) {
         begin(name)
-        output += value.description.utf8
+        if value < 0 { output.append(UInt8(ascii: "-")) }
+        output.appendDecimal(UInt64(value.magnitude))
     }
 
-    private mutating func writeList<List: Collection>(
+    private mutating func writeList<List: Sequence>(
         _ name: StaticString, _ list: List, _ write: (List.Element, inout [UInt8]) -> Void
     ) {
-        if list.isEmpty { return }
-        begin(name)
-        output.append(UInt8(ascii: "["))
-        for (position, element) in list.enumerated() {
-            if position > 0 { output.append(UInt8(ascii: ",")) }
+        var isFirst = true
+        for element in list {
+            if isFirst { begin(name) }
+            output.append(UInt8(ascii: exchange(&isFirst, with: false) ? "[" : ","))
             write(element, &output)
         }
-        output.append(UInt8(ascii: "]"))
+        if !isFirst { output.append(UInt8(ascii: "]")) }
     }
 
     // MARK: Fields
@@ -58,7 +64,9 @@ struct GoJSONWriter: FieldVisitor {
     }
 
     mutating func field(_ number: Int, _ name: StaticString, _ value: inout Bool) {
-        if value { write(name, value) }
+        guard value else { return }
+        begin(name)
+        output.append("true")
     }
 
     mutating func field(_ number: Int, _ name: StaticString, _ value: inout String) {
@@ -96,11 +104,11 @@ struct GoJSONWriter: FieldVisitor {
     mutating func field<M: ProtobufMessage>(
         _ number: Int, _ name: StaticString, _ list: inout [M]
     ) {
-        writeList(name, list) { $1 += GoJSONWriter.object($0) }
+        writeList(name, list) { GoJSONWriter.write($0, into: &$1) }
     }
 
     mutating func field(_ number: Int, _ name: StaticString, _ list: inout KeyValueList) {
-        writeList(name, Array(list)) { $1 += GoJSONWriter.object($0) }
+        writeList(name, list) { GoJSONWriter.write($0, into: &$1) }
     }
 
     // MARK: Oneofs
@@ -124,6 +132,6 @@ struct GoJSONWriter: FieldVisitor {
     ) {
         guard let value else { return }
         begin(name)
-        output += GoJSONWriter.object(value)
+        GoJSONWriter.write(value, into: &output)
     }
 }

@@ -6,31 +6,31 @@ enum GoString {
     /// Appends `text` in double quotes as `%q` does. Bytes that are not valid UTF-8 become `\x…`.
     static func quote(_ text: Bytes, into output: inout [UInt8]) {
         output.append(UInt8(ascii: "\""))
-        var rest = text.array[...]
-        while let first = rest.first {
-            if first >= 0xC2, let scalar = firstScalar(of: rest) {
-                output += escaped(scalar).utf8
-                rest.removeFirst(UTF8.width(scalar))
-            } else {
-                for byte in singleBytes[Int(first)] { output.append(byte) }
-                rest.removeFirst()
+        text.withUnsafeBytes { text in
+            UTF8Text.split(text, isSpecial: { !isPrintable(Unicode.Scalar($0)!) }) { run, after in
+                asciiEscapes.append(run, to: &output)
+                switch after {
+                case nil: break
+                case .character(let value): output += escaped(Unicode.Scalar(value)!).utf8
+                case .invalid(let byte):
+                    withUnsafeBytes(of: byte) { ByteEscapes.hex.append($0, to: &output) }
+                }
             }
         }
         output.append(UInt8(ascii: "\""))
     }
 
-    /// The quoted form of each byte that is not part of a longer UTF-8 sequence.
-    private static let singleBytes: [[UInt8]] = (UInt8.min ... .max).map { byte in
-        let hexadecimal = "\\x\(String(byte, radix: 16, width: 2))"
-        return Array((byte < 0x80 ? escaped(Unicode.Scalar(byte)) : hexadecimal).utf8)
-    }
+    private static let asciiEscapes = ByteEscapes { $0 < 0x80 ? escaped(Unicode.Scalar($0)) : nil }
 
-    /// Returns the character at the start of `text`; `nil` if it is not valid UTF-8.
-    private static func firstScalar(of text: ArraySlice<UInt8>) -> Unicode.Scalar? {
-        var bytes = text.makeIterator()
-        var decoder = UTF8()
-        guard case .scalarValue(let scalar) = decoder.decode(&bytes) else { return nil }
-        return scalar
+    private static func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
+        // The search for a category is slow, and all of the main block of Chinese is printable.
+        if 0x4E00...0x9FFF ~= scalar.value { return true }
+        switch scalar.properties.generalCategory {
+        case .control, .format, .lineSeparator, .paragraphSeparator, .privateUse, .spaceSeparator,
+            .surrogate, .unassigned:
+            return false
+        default: return true
+        }
     }
 
     private static func escaped(_ scalar: Unicode.Scalar) -> String {
@@ -47,16 +47,12 @@ enum GoString {
         case " ": return " "
         default: break
         }
-        switch scalar.properties.generalCategory {
-        case .control, .format, .lineSeparator, .paragraphSeparator, .privateUse, .spaceSeparator,
-            .surrogate, .unassigned:
-            let value = scalar.value
-            if value < 0x80 { return "\\x\(String(value, radix: 16, width: 2))" }
-            return value < 0x10000
-                ? "\\u\(String(value, radix: 16, width: 4))"
-                : "\\U\(String(value, radix: 16, width: 8))"
-        default: return String(scalar)
-        }
+        if isPrintable(scalar) { return String(scalar) }
+        let value = scalar.value
+        if value < 0x80 { return "\\x\(String(value, radix: 16, width: 2))" }
+        return value < 0x10000
+            ? "\\u\(String(value, radix: 16, width: 4))"
+            : "\\U\(String(value, radix: 16, width: 8))"
     }
 
     /// Removes a string in double quotes or backquotes from the start of `text`, and returns its
@@ -122,4 +118,9 @@ enum GoString {
         default: return nil
         }
     }
+}
+
+extension ByteEscapes {
+    /// Writes every byte as `\xNN`.
+    static let hex = ByteEscapes { "\\x" + String($0, radix: 16, width: 2) }
 }

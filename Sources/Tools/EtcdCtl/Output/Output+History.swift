@@ -27,8 +27,9 @@ extension Output {
                 type: $0.type.name, pair: $0.kv ?? KeyValue(), time: times[$0.revision]?.timeText)
         }
         try show(
-            history, header: history.header, simple: { simple(versions: versions) },
-            fields: { fields(versions: versions) }, json: { json(history, versions: versions) },
+            history, header: history.header, addSimple: { addSimple(versions, to: &$0) },
+            addFields: { addFields(versions, to: &$0) },
+            json: { json(history, versions: versions) },
             table: { table(versions: versions) })
     }
 
@@ -43,24 +44,20 @@ extension Output {
             table: { Table(headings: ["revision", "time", "change"], rows: rows) })
     }
 
-    private func simple(versions: [Version]) -> OutputText {
+    private func addSimple(_ versions: [Version], to text: inout OutputText) {
         var values = self
         values.showsValuesOnly = true
-        var text = OutputText()
         for each in versions {
             text.add(line: "\(each.pair.modRevision) \(each.time ?? "-") \(each.title)")
-            if each.type == Event.EventType.put.name { text.add(values.simple(each.pair)) }
+            if each.type == Event.EventType.put.name { values.addSimple(each.pair, to: &text) }
         }
-        return text
     }
 
-    private func fields(versions: [Version]) -> OutputText {
-        var text = OutputText()
+    private func addFields(_ versions: [Version], to text: inout OutputText) {
         for each in versions {
             text.add("\"Type\" : \(each.type)\n\"Time\" : \"\(each.time ?? "")\"\n")
-            text.add(fields(each.pair))
+            addFields(each.pair, to: &text)
         }
-        return text
     }
 
     private func json(_ history: WatchResponse, versions: [Version]) -> OutputText {

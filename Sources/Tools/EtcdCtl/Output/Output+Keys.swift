@@ -7,91 +7,89 @@ import RuntimeCore
 extension Output {
     func show(_ response: RangeResponse) throws(ToolError) {
         try show(
-            response, header: response.header, simple: { simple(response) },
-            fields: { fields(response) })
+            response, header: response.header, addSimple: { addSimple(response, to: &$0) },
+            addFields: { addFields(response, to: &$0) })
     }
 
     func show(_ response: PutResponse) throws(ToolError) {
         try show(
-            response, header: response.header, simple: { simple(response) },
-            fields: { fields(response) })
+            response, header: response.header, addSimple: { addSimple(response, to: &$0) },
+            addFields: { addFields(response, to: &$0) })
     }
 
     func show(_ response: DeleteRangeResponse) throws(ToolError) {
         try show(
-            response, header: response.header, simple: { simple(response) },
-            fields: { fields(response) })
+            response, header: response.header, addSimple: { addSimple(response, to: &$0) },
+            addFields: { addFields(response, to: &$0) })
     }
 
     func show(_ response: TxnResponse) throws(ToolError) {
         try show(
-            response, header: response.header, simple: { simple(response) },
-            fields: { fields(response) }, json: { Output.json(response) })
+            response, header: response.header, addSimple: { addSimple(response, to: &$0) },
+            addFields: { addFields(response, to: &$0) }, json: { Output.json(response) })
     }
 
     // MARK: simple
 
-    private func simple(_ response: RangeResponse) -> OutputText {
-        var text = OutputText()
-        for pair in response.kvs { text.add(simple(pair)) }
-        return text
+    private func addSimple(_ response: RangeResponse, to text: inout OutputText) {
+        for pair in response.kvs { addSimple(pair, to: &text) }
     }
 
-    private func simple(_ response: PutResponse) -> OutputText {
-        "OK\n\(response.prevKV.map { simple($0) } ?? OutputText())"
+    private func addSimple(_ response: PutResponse, to text: inout OutputText) {
+        text.add("OK\n")
+        if let pair = response.prevKV { addSimple(pair, to: &text) }
     }
 
-    private func simple(_ response: DeleteRangeResponse) -> OutputText {
-        var text: OutputText = "\(response.deleted)\n"
-        for pair in response.prevKVs { text.add(simple(pair)) }
-        return text
+    private func addSimple(_ response: DeleteRangeResponse, to text: inout OutputText) {
+        text.add("\(response.deleted)\n")
+        for pair in response.prevKVs { addSimple(pair, to: &text) }
     }
 
-    private func simple(_ response: TxnResponse) -> OutputText {
-        var text: OutputText = response.succeeded ? "SUCCESS\n" : "FAILURE\n"
+    private func addSimple(_ response: TxnResponse, to text: inout OutputText) {
+        text.add(response.succeeded ? "SUCCESS\n" : "FAILURE\n")
         for each in response.responses {
             text.add("\n")
             switch each.response {
-            case .range(let range)?: text.add(simple(range))
-            case .put(let put)?: text.add(simple(put))
-            case .deleteRange(let delete)?: text.add(simple(delete))
+            case .range(let range)?: addSimple(range, to: &text)
+            case .put(let put)?: addSimple(put, to: &text)
+            case .deleteRange(let delete)?: addSimple(delete, to: &text)
             case .txn, nil: text.add("unexpected response \(json: each)\n")
             }
         }
-        return text
     }
 
     // MARK: fields
 
-    private func fields(_ response: RangeResponse) -> OutputText {
-        var text = OutputText()
-        for pair in response.kvs { text.add(fields(pair)) }
+    private func addFields(_ response: RangeResponse, to text: inout OutputText) {
+        for pair in response.kvs { addFields(pair, to: &text) }
         text.add("\"More\" : \(response.more)\n\"Count\" : \(response.count)\n")
-        return text
     }
 
-    private func fields(_ response: PutResponse) -> OutputText {
-        response.prevKV.map { fields($0, prefix: "Prev") } ?? OutputText()
+    private func addFields(_ response: PutResponse, to text: inout OutputText) {
+        if let pair = response.prevKV { addFields(pair, prefix: "Prev", to: &text) }
     }
 
-    private func fields(_ response: DeleteRangeResponse) -> OutputText {
-        var text: OutputText = "\"Deleted\" : \(response.deleted)\n"
-        for pair in response.prevKVs { text.add(fields(pair, prefix: "Prev")) }
-        return text
+    private func addFields(_ response: DeleteRangeResponse, to text: inout OutputText) {
+        text.add("\"Deleted\" : \(response.deleted)\n")
+        for pair in response.prevKVs { addFields(pair, prefix: "Prev", to: &text) }
     }
 
-    private func fields(_ response: TxnResponse) -> OutputText {
-        var text: OutputText = "\"Succeeded\" : \(response.succeeded)\n"
+    private func addFields(_ response: TxnResponse, to text: inout OutputText) {
+        text.add("\"Succeeded\" : \(response.succeeded)\n")
         for each in response.responses {
             switch each.response {
-            case .range(let range)?: text.add("\(fields(of: range.header))\(fields(range))")
-            case .put(let put)?: text.add("\(fields(of: put.header))\(fields(put))")
+            case .range(let range)?:
+                text.add(fields(of: range.header))
+                addFields(range, to: &text)
+            case .put(let put)?:
+                text.add(fields(of: put.header))
+                addFields(put, to: &text)
             case .deleteRange(let delete)?:
-                text.add("\(fields(of: delete.header))\(fields(delete))")
+                text.add(fields(of: delete.header))
+                addFields(delete, to: &text)
             case .txn, nil: text.add("\"Unknown\" : \(quoted: "\(each)")\n")
             }
         }
-        return text
     }
 
     // MARK: json

@@ -10,28 +10,24 @@ extension Output {
         message.watchID = 0
         message.cancelReason = ""
         try show(
-            message, header: response.header, simple: { simple(response) },
-            fields: { fields(response) }, json: { json(response) })
+            message, header: response.header, addSimple: { addSimple(response, to: &$0) },
+            addFields: { addFields(response, to: &$0) }, json: { json(response) })
     }
 
-    private func simple(_ response: WatchResponse) -> OutputText {
-        var text = OutputText()
+    private func addSimple(_ response: WatchResponse, to text: inout OutputText) {
         for event in response.events {
             text.add(line: "\(event.type.name)")
-            if let pair = event.prevKV { text.add(simple(pair)) }
-            text.add(simple(event.kv ?? KeyValue()))
+            if let pair = event.prevKV { addSimple(pair, to: &text) }
+            addSimple(event.kv ?? KeyValue(), to: &text)
         }
-        return text
     }
 
-    private func fields(_ response: WatchResponse) -> OutputText {
-        var text = OutputText()
+    private func addFields(_ response: WatchResponse, to text: inout OutputText) {
         for event in response.events {
             text.add(line: "\"Type\" : \(event.type.name)")
-            if let pair = event.prevKV { text.add(fields(pair, prefix: "Prev")) }
-            text.add(fields(event.kv ?? KeyValue()))
+            if let pair = event.prevKV { addFields(pair, prefix: "Prev", to: &text) }
+            addFields(event.kv ?? KeyValue(), to: &text)
         }
-        return text
     }
 
     private func json(_ response: WatchResponse) -> OutputText {

@@ -59,6 +59,27 @@ struct Output: Sendable {
         }
     }
 
+    /// Writes a response with keys, whose text may be long. `addSimple` and `addFields` add
+    /// to the text that is printed, and may print its beginning.
+    func show<Message: ProtobufMessage>(
+        _ message: Message, header: ResponseHeader?, addSimple: (inout OutputText) -> Void,
+        addFields: (inout OutputText) -> Void, json: (() -> OutputText)? = nil,
+        table: (() -> Table)? = nil
+    ) throws(ToolError) {
+        var text = OutputText()
+        switch format {
+        case .simple: addSimple(&text)
+        case .fields:
+            text = fields(of: header)
+            addFields(&text)
+        case .json, .protobuf, .table:
+            try show(
+                message, header: header, simple: OutputText.init, fields: nil, json: json,
+                table: table)
+        }
+        text.print()
+    }
+
     /// Writes a response that only confirms the request.
     func show<Message: HeaderOnlyResponse>(
         _ message: Message, simple: OutputText, hasFields: Bool = true
@@ -97,39 +118,37 @@ struct Output: Sendable {
 
     func lease(_ id: Int64) -> OutputText { isHex ? "\(hex: id, width: 16)" : "\(id)" }
 
-    /// A key with its value in the format `simple`.
-    func simple(_ pair: KeyValue) -> OutputText {
-        var text = OutputText()
-        if !showsValuesOnly { text.add(line: shown(pair.key)) }
-        text.add(line: shown(pair.value))
-        return text
+    /// Adds a key with its value in the format `simple`.
+    func addSimple(_ pair: KeyValue, to text: inout OutputText) {
+        if !showsValuesOnly { text.add(line: pair.key, isHex: isHex) }
+        text.add(line: pair.value, isHex: isHex)
+        text.printIfLong()
     }
 
-    private func shown(_ bytes: Bytes) -> OutputText {
-        guard isHex else { return "\(bytes)" }
-        var text = OutputText()
-        for byte in bytes.array { text.add("\\x\(hex: byte, width: 2)") }
-        return text
-    }
-
-    /// Formats a key and its value in the format `fields`.
+    /// Adds a key and its value in the format `fields`.
     ///
     /// - Parameter prefix: put before each field name, such as `Prev`.
-    func fields(_ pair: KeyValue, prefix: String = "") -> OutputText {
-        var text = OutputText()
-        text.add(line: "\"\(prefix)Key\" : \(quoted: pair.key)")
-        text.add(line: "\"\(prefix)CreateRevision\" : \(pair.createRevision)")
-        text.add(line: "\"\(prefix)ModRevision\" : \(pair.modRevision)")
-        text.add(line: "\"\(prefix)Version\" : \(pair.version)")
-        text.add(line: "\"\(prefix)Value\" : \(quoted: pair.value)")
-        text.add(line: "\"\(prefix)Lease\" : \(lease(pair.lease))")
-        return text
+    func addFields(_ pair: KeyValue, prefix: StaticString = "", to text: inout OutputText) {
+        func add(_ name: StaticString, _ number: Int64) {
+            text.add(field: name, prefix: prefix) { $0.appendDecimal(signed: number) }
+        }
+        text.add(field: "Key", prefix: prefix) { GoString.quote(pair.key, into: &$0) }
+        add("CreateRevision", pair.createRevision)
+        add("ModRevision", pair.modRevision)
+        add("Version", pair.version)
+        text.add(field: "Value", prefix: prefix) { GoString.quote(pair.value, into: &$0) }
+        if isHex {
+            text.add(field: "Lease", prefix: prefix) { $0 += lease(pair.lease).bytes }
+        } else {
+            add("Lease", pair.lease)
+        }
+        text.printIfLong()
     }
 }
 
 extension OutputText.StringInterpolation {
     mutating func appendInterpolation(json message: some ProtobufMessage) {
-        appendInterpolation(Bytes(GoJSONWriter.object(message)))
+        GoJSONWriter.write(message, into: &bytes)
     }
 
     /// Appends the JSON fields of a message without braces, followed by a comma. Go's client

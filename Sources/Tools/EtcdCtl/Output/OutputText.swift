@@ -1,6 +1,7 @@
 //  Text for standard output. Keys and values are copied byte by byte, valid UTF-8 or not.
 
 import EtcdToolSupport
+import JSON
 import RuntimeCore
 
 /// Bytes for standard output, built by string interpolation. `"\(key)"` copies the bytes of a key,
@@ -21,8 +22,39 @@ struct OutputText: ExpressibleByStringInterpolation, Sendable {
         bytes.append(UInt8(ascii: "\n"))
     }
 
-    static func line(_ line: OutputText) -> OutputText {
-        var text = line
+    /// Adds a key or a value, and a line feed.
+    mutating func add(line: Bytes, isHex: Bool) {
+        line.withUnsafeBytes {
+            if isHex {
+                ByteEscapes.hex.append($0, to: &bytes)
+            } else {
+                bytes.append(contentsOf: $0)
+            }
+        }
+        bytes.append(UInt8(ascii: "\n"))
+    }
+
+    /// Adds a line of the format `fields`, whose value `write` appends.
+    mutating func add(
+        field name: StaticString, prefix: StaticString, _ write: (inout [UInt8]) -> Void
+    ) {
+        bytes.append(UInt8(ascii: "\""))
+        bytes.append(prefix)
+        bytes.append(name)
+        bytes.append("\" : ")
+        write(&bytes)
+        bytes.append(UInt8(ascii: "\n"))
+    }
+
+    /// Prints and removes the text if it is long. A list of any length then needs only one buffer.
+    mutating func printIfLong() {
+        guard bytes.count >= 64 << 10 else { return }
+        print()
+        bytes.removeAll(keepingCapacity: true)
+    }
+
+    static func line(_ line: consuming OutputText) -> OutputText {
+        var text = consume line
         text.bytes.append(UInt8(ascii: "\n"))
         return text
     }
@@ -30,7 +62,7 @@ struct OutputText: ExpressibleByStringInterpolation, Sendable {
     func print() { ToolOutput.write(bytes) }
 
     struct StringInterpolation: StringInterpolationProtocol {
-        fileprivate var bytes: [UInt8] = []
+        var bytes: [UInt8] = []
 
         init(literalCapacity: Int, interpolationCount: Int) {
             bytes.reserveCapacity(literalCapacity + interpolationCount * 8)
@@ -38,7 +70,7 @@ struct OutputText: ExpressibleByStringInterpolation, Sendable {
 
         mutating func appendLiteral(_ literal: String) { bytes += literal.utf8 }
 
-        mutating func appendInterpolation(_ key: Bytes) { bytes += key.array }
+        mutating func appendInterpolation(_ key: Bytes) { bytes.append(contentsOf: key) }
 
         mutating func appendInterpolation(_ text: OutputText) { bytes += text.bytes }
 

@@ -88,6 +88,8 @@ actor V2Cluster {
     private let client: HTTPClient
     private let loop: any EventLoop
     private let environment: [String: String]
+    /// The proxy of each endpoint that has been used.
+    private var proxies: [String: HTTPClientProxy?] = [:]
     private let headerTimeout: TimeAmount
     private let totalTimeout: TimeAmount
     private var deadline: NIODeadline
@@ -323,11 +325,17 @@ actor V2Cluster {
         var message = HTTPClientRequest(
             method: request.method, origin: endpoint, target: target, headers: headers,
             body: ByteBuffer(string: body), isRepeatable: request.method == "GET")
-        message.proxy =
-            (try? DiscoveryURL(endpoint + "/v2")).flatMap {
-                try? HTTPProxyChoice.proxy(for: $0, setting: "", environment: environment)
-            }
+        message.proxy = proxy(for: endpoint)
         return message
+    }
+
+    private func proxy(for endpoint: String) -> HTTPClientProxy? {
+        if let known = proxies[endpoint] { return known }
+        let proxy = (try? DiscoveryURL(endpoint + "/v2")).flatMap {
+            try? HTTPProxyChoice.proxy(for: $0, setting: "", environment: environment)
+        }
+        proxies[endpoint] = .some(proxy)
+        return proxy
     }
 
     private func exchange(

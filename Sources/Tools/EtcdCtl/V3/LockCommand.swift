@@ -20,6 +20,7 @@ enum LockCommand {
                     + "--ttl (default: a sixteenth of --ttl, up to 1s)", initial: "0"),
         ],
         body: { invocation in
+            ChildProcess.noteInheritedDescriptors()
             guard let name = invocation.arguments.first else {
                 throw ToolError.arguments(
                     "lock takes a lock name argument and an optional command to execute")

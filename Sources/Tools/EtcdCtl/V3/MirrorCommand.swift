@@ -9,6 +9,8 @@ import RuntimeCore
 
 enum MirrorCommand {
     private static let pageLimit: Int64 = 1_000
+    /// The puts that the first copy has in flight. A long value counts as several of them.
+    private static let (putsMax, bytesPerPut) = (128, 32 << 10)
     private static let reportInterval = Duration.seconds(30)
 
     static let command = ToolCommand(
@@ -150,17 +152,28 @@ enum MirrorCommand {
                     request, until: nil)
                 let total = done + Int(page.count)
                 if request.revision == 0 { request.revision = page.header?.revision ?? 0 }
-                for pair in page.kvs {
-                    try await destination.call(
-                        PutRequest(key: names.converted(pair.key), value: pair.value),
-                        until: nil)
-                    copied.add()
+                try await put(page.kvs) {
                     done += 1
                     progress.advance(to: done, of: total)
-                    request.key = Bytes(pair.key.array + [0])
                 }
+                if let last = page.kvs.last { request.key = Bytes(last.key.array + [0]) }
                 if !page.more { return request.revision }
             }
+        }
+
+        /// Writes different keys, many at a time, so that the destination shares its fsyncs. As
+        /// with etcdctl, each key gets a revision of its own.
+        private func put(_ pairs: KeyValueList, ended: () -> Void) async throws(GRPCStatus) {
+            let failure = await Concurrently.forEach(
+                pairs, weight: { 1 + $0.value.count / bytesPerPut }, weightMax: putsMax
+            ) { pair async throws(GRPCStatus) in
+                try await destination.call(
+                    PutRequest(key: names.converted(pair.key), value: pair.value), until: nil)
+            } ended: { _, _ in
+                copied.add()
+                ended()
+            }
+            if let failure { throw failure }
         }
 
         /// Writes events to the destination. The changes of one revision go into one transaction,

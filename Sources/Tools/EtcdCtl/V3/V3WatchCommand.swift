@@ -22,6 +22,7 @@ enum V3WatchCommand {
                 "progress-notify", "get periodic watch progress notification from server"),
         ],
         body: { invocation in
+            ChildProcess.noteInheritedDescriptors()
             let environment = try WatchArguments.Environment()
             if invocation.isOn("interactive") {
                 let context = try await CommandContext(invocation)

@@ -41,6 +41,7 @@ enum V2WatchCommands {
         ],
         body: { invocation in
             signal(SIGINT) { _ in _exit(0) }
+            ChildProcess.noteInheritedDescriptors()
             let keys = try await V2Keys(invocation)
             let arguments = invocation.arguments
             guard arguments.count > 1 else {

@@ -38,38 +38,45 @@ struct KeyFile: Sendable {
         if let attempt {
             text += "\"undo\":{\"cluster\":\"\(attempt.cluster)\",\"v2\":\(attempt.isV2),".utf8
             text += "\"history\":\"\(attempt.history.text)\",".utf8
-            text += Self.field("key", attempt.range.key) + ",".utf8
-            text += Self.field("range_end", attempt.range.end)
+            Self.write("key", attempt.range.key, to: &text)
+            text.append(",")
+            Self.write("range_end", attempt.range.end, to: &text)
             text += ",\"keep_new\":\(attempt.keepsNew),\"began\":\(attempt.start.revision)},".utf8
         }
-        if let absent = keys.absent { text += Self.list("absent", absent.sorted()) }
-        if !directories.isEmpty { text += Self.list("directories", directories) }
+        if let absent = keys.absent { Self.write("absent", list: absent.radixSorted(), to: &text) }
+        if !directories.isEmpty { Self.write("directories", list: directories, to: &text) }
         text += "\"keys\":[".utf8
-        for (place, (key, pair)) in keys.pairs.sorted(by: { $0.key < $1.key }).enumerated() {
-            text += (place == 0 ? "\n{" : ",\n{").utf8
-            text += Self.field("key", key) + ",".utf8
-            text += Self.field("value", pair.value)
-            if pair.lease != 0 { text += ",\"leased\":true".utf8 }
-            if attempt?.start.found.contains(key) == true { text += ",\"found\":true".utf8 }
-            text += "}".utf8
+        for (place, pair) in Array(keys.pairs.values).sorted(byKey: \.key).enumerated() {
+            text.append(place == 0 ? "\n{" : ",\n{")
+            Self.write("key", pair.key, to: &text)
+            text.append(",")
+            Self.write("value", pair.value, to: &text)
+            if pair.lease != 0 { text.append(",\"leased\":true") }
+            if attempt?.start.found.contains(pair.key) == true { text.append(",\"found\":true") }
+            text.append("}")
         }
-        return text + "\n]}\n".utf8
-    }
-
-    private static func list(_ name: String, _ keys: [Bytes]) -> [UInt8] {
-        let entries: [[UInt8]] = keys.map { Array("\n{".utf8) + field("key", $0) + Array("}".utf8) }
-        return Array("\"\(name)\":[".utf8) + entries.joined(separator: ",".utf8) + Array("],".utf8)
-    }
-
-    private static func field(_ name: String, _ bytes: Bytes) -> [UInt8] {
-        let isText = bytes.isUTF8
-        var text = Array("\"\(name)\(isText ? "" : "_base64")\":".utf8)
-        if isText {
-            JSONValue.writeString(bytes, into: &text)
-        } else {
-            text += ("\(base64: bytes)" as OutputText).bytes
-        }
+        text.append("\n]}\n")
         return text
+    }
+
+    private static func write(_ name: StaticString, list keys: [Bytes], to text: inout [UInt8]) {
+        text.appendName(name)
+        text.append("[")
+        for (place, key) in keys.enumerated() {
+            text.append(place == 0 ? "\n{" : ",\n{")
+            write("key", key, to: &text)
+            text.append("}")
+        }
+        text.append("],")
+    }
+
+    private static func write(_ name: StaticString, _ bytes: Bytes, to text: inout [UInt8]) {
+        guard bytes.isUTF8 else {
+            text += "\"\(name)_base64\":".utf8
+            return ProtobufJSON.writeBase64(bytes, into: &text)
+        }
+        text.appendName(name)
+        JSONValue.writeString(bytes, into: &text)
     }
 
     // MARK: Reading
@@ -119,7 +126,7 @@ struct KeyFile: Sendable {
     }
 
     private static func field(_ name: String, of object: JSONValue) -> Bytes? {
-        guard let encoded = object["\(name)_base64"] else { return object[name]?.bytes }
+        guard let encoded = object[name + "_base64"] else { return object[name]?.bytes }
         return object[name] == nil ? encoded.bytes.flatMap(ProtobufJSON.readBase64) : nil
     }
 }

@@ -61,7 +61,7 @@ struct UndoPlan: Sendable {
     ///   - keepsNew: whether to keep the keys that are not in `old`.
     init(old: KeySet, present: KeySet, start: Start? = nil, keepsNew: Bool = false) {
         var writes: [UndoChange] = []
-        for key in (old.absent ?? Set(present.pairs.keys)).union(old.pairs.keys).sorted() {
+        for key in (old.absent ?? Set(present.pairs.keys)).union(old.pairs.keys).radixSorted() {
             let earlier = old.pairs[key]
             let now = present.pairs[key]
             if keepsNew, earlier == nil { continue }

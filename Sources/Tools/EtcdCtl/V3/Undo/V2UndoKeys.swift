@@ -23,9 +23,8 @@ struct V2UndoKeys: UndoKeys {
     private static let unauthorized: UInt64 = 110
     /// The error of a path that is too deep, or of a value that is too large.
     private static let invalidField: UInt64 = 209
-    /// The number of keys that are written at once. With authentication, etcd hashes the password
-    /// for each of them, so more would miss their timeouts.
-    private static let concurrentWrites = 16
+    /// A longer value counts as several concurrent writes.
+    private static let bytesPerWrite = 256 << 10
     /// Why a key whose bytes etcd has replaced cannot be copied.
     static let notUTF8 = "the v2 API of etcd replaces the bytes that are not UTF-8"
 
@@ -71,6 +70,9 @@ struct V2UndoKeys: UndoKeys {
     private let listTimeout: TimeAmount
     /// Whether the member is known to replace the bytes that are not UTF-8, as etcd does.
     private let replacesBytes: Bool
+    /// The number of keys that are written at once. With authentication, etcd hashes the password
+    /// for each of them, so more would miss their timeouts.
+    private let concurrentWrites: Int
 
     init(_ settings: CommandSettings, path: Bytes, isTransfer: Bool = false) async throws(ToolError)
     {
@@ -80,6 +82,7 @@ struct V2UndoKeys: UndoKeys {
         cluster = try V2Cluster(v3: settings)
         self.path = path.array.split(separator: Self.slash).flatMap { [Self.slash] + Array($0) }
         self.isTransfer = isTransfer
+        concurrentWrites = settings.client.user == nil ? 64 : 16
         listTimeout = settings.invocation.isGiven("command-timeout") ? .zero : .minutes(1)
         let headers = await cluster.choose(by: Self.probe)?.headers
         replacesBytes = headers?.contains(name: V2HTTPRequest.exactHeader) == false
@@ -239,28 +242,10 @@ struct V2UndoKeys: UndoKeys {
     private func writeKeys(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
         async throws(ToolError)
     {
-        var failure: ToolError?
-        await withTaskGroup(of: (UndoChange, Result<UndoOutcome, ToolError>).self) { group in
-            var rest = changes[...]
-            func begin() {
-                guard failure == nil, let change = rest.popFirst() else { return }
-                group.addTask {
-                    do throws(ToolError) {
-                        return (change, .success(try await write(change)))
-                    } catch {
-                        return (change, .failure(error))
-                    }
-                }
-            }
-            for _ in 0..<Self.concurrentWrites { begin() }
-            while let (change, result) = await group.next() {
-                switch result {
-                case .success(let outcome): ended(change, outcome)
-                case .failure(let error): failure = failure ?? error
-                }
-                begin()
-            }
-        }
+        let failure = await Concurrently.forEach(
+            changes, weight: { 1 + ($0.value?.count ?? 0) / Self.bytesPerWrite },
+            weightMax: concurrentWrites,
+            work: { change async throws(ToolError) in try await write(change) }, ended: ended)
         if let failure { throw failure }
     }
 
@@ -327,7 +312,7 @@ struct V2UndoKeys: UndoKeys {
             if raw.status == 404 {
                 throw V2Failure(message: "the endpoint does not serve the v2 API (status 404)")
             }
-            let marked = Self.markingReplacements(in: raw.body.readableBytesView)
+            let marked = Self.markingReplacements(in: Bytes(Array(raw.body.readableBytesView)))
             if let marked { raw.body = ByteBuffer(bytes: marked) }
             guard let response = try V2Response(raw) else {
                 throw V2Failure(message: "client: response body is empty")
@@ -342,19 +327,20 @@ struct V2UndoKeys: UndoKeys {
 
     /// Returns the JSON text with the byte 0xFF for each escape `\ufffd`; `nil` if it has none.
     /// etcd writes that escape for a byte that is not UTF-8, but never for the character U+FFFD.
-    static func markingReplacements(in json: some Collection<UInt8>) -> [UInt8]? {
-        let escape = Array("\\ufffd".utf8)
+    static func markingReplacements(in json: Bytes) -> [UInt8]? {
+        let escape = Bytes("\\ufffd")
         var marked: [UInt8] = []
-        var rest = json[...]
-        var isFound = false
-        while let start = rest.firstIndex(of: escape[0]) {
-            let isReplacement = rest[start...].starts(with: escape)
-            marked += rest[..<start]
-            marked += isReplacement ? [0xFF] : Array(rest[start...].prefix(2))
-            rest = rest[start...].dropFirst(isReplacement ? escape.count : 2)
-            if isReplacement { isFound = true }
+        var (copied, start) = (0, 0)
+        while let found = json.firstIndex(of: escape[0], from: start) {
+            start = found + 2
+            guard start < json.count, json[found + 1] == escape[1],
+                json.dropFirst(found).prefix(escape.count) == escape
+            else { continue }
+            marked.append(contentsOf: json[copied..<found])
+            marked.append(0xFF)
+            copied = found + escape.count
         }
-        return isFound ? marked + rest : nil
+        return copied == 0 ? nil : marked + json.dropFirst(copied).array
     }
 }
 
@@ -363,7 +349,6 @@ extension UndoChange {
 }
 
 extension Bytes {
-    var isUTF8: Bool { Bytes(text) == self }
     /// Whether this is the name that `V2UndoKeys` gives to a directory.
     var namesV2Directory: Bool { !isEmpty && self[count - 1] == V2UndoKeys.slash }
 }
