@@ -64,15 +64,15 @@ def command_replay(keys, events):
 
 
 def mirror(keys):
-    """Times `make-mirror` until a second cluster has the keys, which it writes in their order."""
+    """Times `make-mirror` until a second cluster has the keys."""
     def measure(site):
         target, prefix = site.once(feature_sites.second_cluster), f"/mirror-{site.run}/"
-        last = prefix + max(stored(site, keys).pairs())[0].removeprefix(keys.prefix)
+        stored(site, keys)
         line = f"etcdctl make-mirror --prefix={keys.prefix} --dest-prefix={prefix} {target.client}"
         with Client(target.client) as client:
-            client.get(last)
+            client.get(prefix)
             with timed_command(site) as sample, started(site, line, subprocess.DEVNULL) as process:
-                while not client.get(last, serializable=True).kvs:
+                while client.prefix(prefix, count_only=True, serializable=True).count < keys.count:
                     assert process.poll() is None, f"exit code {process.returncode}"
                     time.sleep(0.005)
                 sample.seconds = time.monotonic() - process.begin

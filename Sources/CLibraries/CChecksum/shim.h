@@ -40,7 +40,11 @@ static inline unsigned long long crc32c_word(const unsigned char *bytes) {
 __attribute__((target(CRC32C_EXTENSION), noinline)) static inline unsigned int
 crc32c_advance(unsigned int crc, const void *start, long count) {
     const unsigned char *bytes = start;
-    for (; count >= 8; bytes += 8, count -= 8) crc = CRC32C_ADD_WORD(crc, crc32c_word(bytes));
+    for (; count >= 8; bytes += 8, count -= 8) {
+        // The processor's own prefetching stops at the end of each page of memory.
+        __builtin_prefetch(bytes + 1024);
+        crc = CRC32C_ADD_WORD(crc, crc32c_word(bytes));
+    }
     for (; count > 0; bytes++, count--) crc = CRC32C_ADD_BYTE(crc, *bytes);
     return crc;
 }

@@ -32,8 +32,8 @@ package struct ProcessStatistics {
 
     private static var networkBytes: (received: Double, sent: Double) {
         // A line with the names of all counters, and one with their values.
-        let lines = (read("/proc/self/net/netstat") ?? "").split(separator: "\n")
-            .filter { $0.hasPrefix("IpExt:") }.map { $0.split(separator: " ") }
+        let lines = (read("/proc/self/net/netstat") ?? "").utf8.split(separator: UInt8(ascii: "\n"))
+            .filter { $0.starts(with: "IpExt:".utf8) }.map { Substring($0).split(separator: " ") }
         guard lines.count == 2 else { return (0, 0) }
         let counters = zip(lines[0], lines[1])
         func value(_ name: String) -> Double {

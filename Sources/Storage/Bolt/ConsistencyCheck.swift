@@ -62,6 +62,8 @@ struct ConsistencyCheck {
         }
     }
 
+    /// A key in the copy of a page, which exists until all pages below it are checked.
+    private typealias Key = UnsafeRawBufferPointer
     private typealias ElementCheck = (Page.Element) -> String?
 
     private mutating func note(_ page: UInt64, _ problem: String) {
@@ -80,7 +82,7 @@ struct ConsistencyCheck {
     ///   - lower: no key in the subtree may be smaller.
     ///   - upper: all keys in the subtree must be smaller.
     private mutating func checkPage(
-        _ reference: PageReference, depth: Int, lower: [UInt8]?, upper: [UInt8]?,
+        _ reference: PageReference, depth: Int, lower: Key?, upper: Key?,
         _ element: ElementCheck
     ) {
         let number = reference.number
@@ -103,14 +105,14 @@ struct ConsistencyCheck {
     }
 
     private mutating func checkLeaf(
-        _ page: Page, _ number: UInt64, lower: [UInt8]?, upper: [UInt8]?, _ check: ElementCheck
+        _ page: Page, _ number: UInt64, lower: Key?, upper: Key?, _ check: ElementCheck
     ) {
-        var previous: [UInt8]?
+        var previous: Key?
         for index in 0..<page.count {
             guard let element = page.element(index) else {
                 return note(number, "element \(index) reaches outside of the page")
             }
-            let key = Array(element.key)
+            let key = element.key
             checkKey(key, number, index, previous: previous, lower: lower, upper: upper)
             if let problem = check(element) { note(number, "element \(index): \(problem)") }
             previous = key
@@ -118,16 +120,16 @@ struct ConsistencyCheck {
     }
 
     private mutating func checkBranch(
-        _ page: Page, _ number: UInt64, depth: Int, lower: [UInt8]?, upper: [UInt8]?,
+        _ page: Page, _ number: UInt64, depth: Int, lower: Key?, upper: Key?,
         _ element: ElementCheck
     ) {
         if page.count == 0 { note(number, "a branch without children") }
-        var keys: [[UInt8]] = []
+        var keys: [Key] = []
         for index in 0..<page.count {
             guard let key = page.separator(index) else {
                 return note(number, "element \(index) reaches outside of the page")
             }
-            keys.append(Array(key))
+            keys.append(key)
             checkKey(
                 keys[index], number, index, previous: index > 0 ? keys[index - 1] : nil,
                 lower: lower, upper: upper)
@@ -140,19 +142,19 @@ struct ConsistencyCheck {
     }
 
     private mutating func checkKey(
-        _ key: [UInt8], _ number: UInt64, _ index: Int, previous: [UInt8]?, lower: [UInt8]?,
-        upper: [UInt8]?
+        _ key: Key, _ number: UInt64, _ index: Int, previous: Key?, lower: Key?,
+        upper: Key?
     ) {
         if key.isEmpty || key.count > Format.keyBytesMax {
             note(number, "element \(index): a key of \(key.count) bytes")
         }
-        if let previous, !previous.lexicographicallyPrecedes(key) {
+        if let previous, KeyOrder.compare(previous, key) >= 0 {
             note(number, "element \(index): not in order")
         }
-        if let lower, key.lexicographicallyPrecedes(lower) {
+        if let lower, KeyOrder.compare(key, lower) < 0 {
             note(number, "element \(index): before the key in its branch")
         }
-        if let upper, !key.lexicographicallyPrecedes(upper) {
+        if let upper, KeyOrder.compare(key, upper) >= 0 {
             note(number, "element \(index): after the next key in its branch")
         }
     }
@@ -164,7 +166,7 @@ struct ConsistencyCheck {
             note(number, "outside of the file")
             return nil
         }
-        guard let head = bytes(at: number, count: Format.pageHeaderBytes) else { return nil }
+        guard let head = bytes(at: number, count: pageSize) else { return nil }
         let overflow = head.withUnsafeBytes { UInt64($0.baseAddress!.word32(12)) }
         guard number + overflow < transaction.meta.highWater else {
             note(number, "reaches outside of the file")
@@ -176,7 +178,7 @@ struct ConsistencyCheck {
         }
         let count = (Int(overflow) + 1) * pageSize
         ProcessedBytes.add(count)
-        return bytes(at: number, count: count)
+        return overflow == 0 ? head : bytes(at: number, count: count)
     }
 
     private mutating func bytes(at number: UInt64, count: Int) -> [UInt8]? {

@@ -7,6 +7,7 @@ import RuntimeCore
 /// `key` and `value` point into the file's pages and are valid while the read transaction exists,
 /// so the caller must retain that transaction. A corrupted page ends the iteration as if the bucket
 /// ended there, and is reported in `ReadTransactions.corruption`.
+@usableFromInline
 package struct Cursor: Sendable {
     /// A branch page on the path to the leaf. It is stored by its number and not by a pointer,
     /// because a cursor is `Sendable`.
@@ -33,9 +34,9 @@ package struct Cursor: Sendable {
     /// The position of the current element in its leaf. It is in `0..<leafCount` while there is
     /// one.
     private var index = 0
-    private var keyAddress: UInt = 0
-    private var keyCount = 0
-    private var valueCount = 0
+    @usableFromInline var keyAddress: UInt = 0
+    @usableFromInline var keyCount = 0
+    @usableFromInline var valueCount = 0
     /// How many more leaves the cursor enters before it reads ahead.
     private var leavesUntilReadAhead = Cursor.shortScanLeaves
     /// How many bytes of each leaf the cursor has last read ahead.
@@ -46,11 +47,13 @@ package struct Cursor: Sendable {
     init(_ bucket: BucketView) { self.bucket = bucket }
 
     /// The key of the current element; empty if there is none.
+    @inlinable
     package var key: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(start: UnsafeRawPointer(bitPattern: keyAddress), count: keyCount)
     }
 
     /// The value of the current element; empty if there is none.
+    @inlinable
     package var value: UnsafeRawBufferPointer {
         UnsafeRawBufferPointer(
             start: UnsafeRawPointer(bitPattern: keyAddress + UInt(keyCount)), count: valueCount)

@@ -112,21 +112,22 @@ package final class ReadView: Sendable {
     ///
     /// - Parameter ignoring: returns true for a bucket name and key to skip.
     package func hash(ignoring: (Bytes, UnsafeRawBufferPointer) -> Bool) -> UInt32 {
-        var crc: UInt32 = 0
+        var crc = CRC32C.Running()
         for name in snapshot.bucketNames.sorted() {
-            crc = CRC32C.extend(crc, with: name)
+            name.withUnsafeBytes { crc.add($0) }
             let bucket = declared.first { $0.name == name }
             let writes = bucket.map { buffer.writes($0.number) } ?? OrderedWrites()
             let start = UnsafeRawBufferPointer(start: nil, count: 0)
             merge(snapshot.bucket(name), writes, from: start, to: nil) { key, value in
                 ProcessedBytes.add(key.count + value.count)
                 if !ignoring(name, key) {
-                    crc = CRC32C.extend(CRC32C.extend(crc, with: key), with: value)
+                    crc.add(key)
+                    crc.add(value)
                 }
                 return true
             }
         }
-        return crc
+        return crc.value
     }
 
     /// Releases resident memory after reading much of the database. The system's page cache keeps

@@ -125,8 +125,11 @@ struct V2Node: Sendable {
 
     func child(_ name: V2Name) -> V2Node? {
         let (position, isFound) = search(name)
-        if hasGroups { return items[max(0, isFound ? position : position - 1)].child(name) }
-        return isFound ? items[position] : nil
+        // A copy of a group would count its references, on every thread that passes it.
+        return items.withUnsafeBufferPointer { items in
+            guard hasGroups else { return isFound ? items[position] : nil }
+            return items[max(0, isFound ? position : position - 1)].child(name)
+        }
     }
 
     var nextExpiration: WallTime? {

@@ -18,6 +18,8 @@ import RuntimePosix
 struct ClusterSurvey: Sendable {
     /// The time between the two readings of the metrics.
     private static let window = Duration.seconds(2)
+    /// That time for a cluster at rest, of which a longer one would tell no more.
+    private static let shortWindow = Duration.milliseconds(250)
 
     private final class ClientTable: Sendable {
         let byEndpoint = Locked<[String: Client]>([:])
@@ -199,8 +201,12 @@ struct ClusterSurvey: Sendable {
         if let server, server.read == .succeeded {
             await measureContents(client(of: server.endpoint), loginFailure, &found)
         }
-        try? await Task.sleep(until: start + Self.window)
-        let after = await readings(found.members)
+        try? await Task.sleep(until: start + Self.shortWindow)
+        var after = await readings(found.members)
+        if !MetricsReading.showRest(before, after) {
+            try? await Task.sleep(until: start + Self.window)
+            after = await readings(found.members)
+        }
         let seconds = (ContinuousClock.now - start) / .seconds(1)
         for place in found.members.indices {
             guard let latest = after[place], let earlier = before[place] else { continue }

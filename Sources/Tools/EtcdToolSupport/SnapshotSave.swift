@@ -82,7 +82,7 @@ package struct SnapshotSave {
         var version = ""
         for try await response in client.snapshot(until: deadline) {
             version = response.version
-            let bytes = Array(response.blob.array)
+            let bytes = response.blob.array
             try output.write(bytes, at: position)
             position += bytes.count
             if position - step >= Self.stepBytes {
@@ -90,10 +90,15 @@ package struct SnapshotSave {
                 step = position
             }
             progress.advance(to: position, of: position + Int(clamping: response.remainingBytes))
-            heldBack += bytes
-            let count = max(0, heldBack.count - Self.digestBytes)
-            digest.update(data: heldBack.prefix(count))
-            heldBack.removeFirst(count)
+            // Only the end of the message is copied.
+            let tail = bytes.suffix(Self.digestBytes)
+            if tail.count == Self.digestBytes {
+                digest.update(data: exchange(&heldBack, with: []))
+                bytes.dropLast(tail.count).withUnsafeBytes { digest.update(bufferPointer: $0) }
+            }
+            heldBack += tail
+            digest.update(data: heldBack.dropLast(Self.digestBytes))
+            heldBack = heldBack.suffix(Self.digestBytes)
         }
         guard position % 512 == Self.digestBytes else {
             throw ToolError("sha256 checksum not found [bytes: \(position)]")

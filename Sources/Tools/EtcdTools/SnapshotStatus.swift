@@ -1,6 +1,7 @@
 //  Summarises a backup: `snapshot status`.
 
 import CommandLineParser
+import Dispatch
 import EtcdBackend
 import EtcdMVCC
 import EtcdStateMachine
@@ -25,6 +26,14 @@ struct SnapshotStatus: Sendable, Equatable {
     init(of path: String, timeout: LockTimeout = .none) throws(ToolError) {
         let backend = try DatabaseFile.open(path, timeout: timeout)
         defer { backend.close() }
+        // Counting the keys takes as long as the two other passes, so it runs beside them.
+        let counted = Locked<Result<Int, ToolError>>(.success(0))
+        let counting = DispatchGroup()
+        DispatchQueue.global().async(group: counting) {
+            let result = Result { () throws(ToolError) in try Self.countKeys(in: path) }
+            counted.withLock { $0 = result }
+        }
+        defer { counting.wait() }
         let problems = backend.showingProgress("checking") { backend.check() }
         if !problems.isEmpty {
             throw ToolError(
@@ -47,8 +56,15 @@ struct SnapshotStatus: Sendable, Equatable {
         revision = last
         totalRecords = records
         version = DatabaseRecords.schemaVersion(in: backend).flatMap { $0 < .etcd36 ? nil : $0 }
+        backend.showingProgress("reading") { counting.wait() }
+        totalKeys = try counted.withLock { $0 }.get()
+    }
+
+    private static func countKeys(in path: String) throws(ToolError) -> Int {
+        let backend = try DatabaseFile.open(path)
+        defer { backend.close() }
         do throws(MVCCError) {
-            totalKeys = try backend.openStore().reader.keyCount
+            return try MVCCStore.open(backend: backend).reader.keyCount
         } catch {
             throw ToolError(error)
         }

@@ -13,12 +13,12 @@ struct RangeSelectionTests {
     func selection(isDescending: Bool) {
         var random = RandomSource(seed: 5)
         for limit in [1, 2, 100, 700, 5_000, Int.max] {
-            var selection = RangeSelection<Int>(limit: limit, isDescending: isDescending)
+            var selection = RangeSelection<Int64>(limit: limit, isDescending: isDescending)
             var all: [(value: Int, revision: Revision)] = []
             for position in 0..<4_000 {
                 let value = random.below(1_000)
                 let revision = Revision(main: Int64(position), sub: 0)
-                selection.add(value, revision)
+                selection.add(Int64(value), revision)
                 all.append((value, revision))
             }
             #expect(selection.count == 4_000)

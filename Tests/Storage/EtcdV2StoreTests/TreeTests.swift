@@ -1,9 +1,10 @@
 //  Large directories, images of the store, and recorded changes.
 
-import EtcdV2Store
 import RuntimeCore
 import TestSupport
 import Testing
+
+@testable import EtcdV2Store
 
 @Suite("Tree", .oneAtATime)
 struct TreeTests {
@@ -34,6 +35,23 @@ struct TreeTests {
         }
         store.deleteExpired(upTo: time(100_000))
         #expect(try store.read("/d").node.nodes.isEmpty && store.nextExpiration == nil)
+    }
+
+    @Test("the checksum covers the ASCII bytes, and the sizes are those that a start counts")
+    func randomValues() throws {
+        var random = RandomSource(seed: 4)
+        let (store, path) = (V2Store(), Bytes("/1/\"é"))
+        for round in 0..<200 {
+            let value = random.mixedText()
+            _ = try store.set(
+                path, isDirectory: false, value: value, expiration: nil, refresh: false, now: time(0))
+            let ascii = Bytes((path.array + value.array).filter { $0 < 0x80 })
+            #expect(store.checksum == CRC32C.checksum(Bytes("/1")) &+ CRC32C.checksum(ascii))
+            if round % 7 == 0 { try store.put("/\"é", expires: time(9), refresh: true) }
+        }
+        var events = store.history.slots.compactMap(\.self)[...]
+        events = events.suffix(store.history.count)
+        #expect(store.history.bytes == events.reduce(0) { $0 + $1.savedBytes })
     }
 
     @Test("the checksum is the sum that earlier versions compute node by node")

@@ -59,13 +59,10 @@ extension MethodRegistry {
     }
 
     private func handled() -> [(labels: String, value: Double)] {
-        endpoints.flatMap { endpoint in
-            GRPCStatus.Code.allCases.map { code in
-                (
-                    "grpc_code=\"\(code.name)\",\(endpoint.labels)",
-                    Double(endpoint.counters.endedCalls(code))
-                )
-            }
+        let codes = GRPCStatus.Code.allCases.map { ($0, "grpc_code=\"\($0.name)\",") }
+        return endpoints.flatMap { endpoint in
+            let labels = endpoint.labels
+            return codes.map { ($1 + labels, Double(endpoint.counters.endedCalls($0))) }
         }
     }
 }

@@ -158,7 +158,7 @@ package final class HTTPRouter: HTTPHandler {
     private func gateway(for head: HTTPRequestHead, _ responder: any HTTPResponder)
         -> (handler: any HTTPHandler, responder: any HTTPResponder)?
     {
-        guard let gateway, head.target.hasPrefix("/v3"), head.method != "OPTIONS",
+        guard head.target.hasPrefix("/v3"), let gateway, head.method != "OPTIONS",
             !hasIgnoredCommonName(head), case .serve(let fields) = gate.check(head)
         else { return nil }
         return (
@@ -199,6 +199,7 @@ package final class HTTPRouter: HTTPHandler {
         if let (gateway, responder) = gateway(for: head, responder) {
             return gateway.plan(for: head, responder: responder)
         }
+        if isShortKeyWrite(head) { return .collect(maximum: HTTPRouter.formBytesMax) }
         if head.method == "PUT" || head.method == "POST",
             let exchange = exchangeWithBody(head, responder)
         {
@@ -222,6 +223,16 @@ package final class HTTPRouter: HTTPHandler {
             }
         }
         return .ignore
+    }
+
+    /// Returns whether a write of a v2 key may be read before any check, so that only `handle`
+    /// routes it. Its body costs less than routing it twice, and the client sends it unasked.
+    private func isShortKeyWrite(_ head: HTTPRequestHead) -> Bool {
+        (head.method == "PUT" || head.method == "POST") && head.target.hasPrefix("/v2/keys/")
+            && !handler.access.v3ProtectsV2
+            && head.headers.first(name: "content-length").flatMap { Int($0) } ?? .max
+                <= MemoryBudget.smallBytes
+            && !head.headers.contains(name: "expect")
     }
 
     /// Returns the request as an `Exchange` if it will reach a handler that reads a body, as those

@@ -8,16 +8,11 @@ enum V2Parameter: Int, CaseIterable {
     case value, ttl, dir, recursive, sorted, quorum, wait, waitIndex, stream
     case prevValue, prevIndex, prevExist, refresh, noValueOnSuccess
 
-    private static let names: [(name: Bytes, parameter: V2Parameter)] = allCases.map {
-        (Bytes("\($0)"), $0)
-    }
+    private static let names: [String] = allCases.map(\.name)
 
     init?(name: Bytes) {
-        for each in V2Parameter.names where each.name == name {
-            self = each.parameter
-            return
-        }
-        return nil
+        guard let position = Self.names.firstIndex(where: name.equals) else { return nil }
+        self.init(rawValue: position)
     }
 
     var name: String { "\(self)" }

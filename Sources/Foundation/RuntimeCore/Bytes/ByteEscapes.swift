@@ -1,32 +1,32 @@
 //  Replaces bytes by their escapes, for JSON, Go's quoted strings, URLs and hexadecimal output.
 
-/// A table with the text that stands for each byte. Its memory is never freed, so keep it in a
-/// static constant. Sendable because that memory never changes.
+/// A table with the text that stands for each byte.
 ///
 /// Real values mix quotes, letters and other scripts, so a branch for each byte would often be
 /// mispredicted. The table needs none, and a block without escapes is copied as a whole.
-package struct ByteEscapes: @unchecked Sendable {
+package struct ByteEscapes: Sendable {
     private typealias Vector = SIMD16<UInt8>
 
     private static var blockBytes: Int { 64 }
 
     /// For each byte, up to seven bytes of text from the low end on, and their number at the top.
-    private let texts: UnsafeMutablePointer<UInt64>
+    private let texts: [UInt64]
     private let spaces = Vector(repeating: 0x20)
     /// The bytes from the space on that have an escape; `nil` if there are too many to search for.
     private let searched: (Vector, Vector, Vector, Vector, Vector)?
 
     /// - Parameter escape: returns up to seven bytes of text; `nil` if the byte stands for itself.
     package init(_ escape: (UInt8) -> String?) {
-        texts = .allocate(capacity: 256)
+        var texts: [UInt64] = []
         var escaped: [UInt8] = []
         for byte in UInt8.min ... .max {
             let text: [UInt8] = escape(byte).map { Array($0.utf8) } ?? [byte]
             precondition(text.count < 8, "An escape has at most seven bytes.")
-            texts[Int(byte)] =
-                text.reversed().reduce(0) { $0 << 8 | UInt64($1) } | UInt64(text.count) << 56
+            texts.append(
+                text.reversed().reduce(0) { $0 << 8 | UInt64($1) } | UInt64(text.count) << 56)
             if byte >= 0x20, text != [byte] { escaped.append(byte) }
         }
+        self.texts = texts
         func vector(_ place: Int) -> Vector {
             Vector(repeating: place < escaped.count ? escaped[place] : 0)
         }
@@ -36,21 +36,22 @@ package struct ByteEscapes: @unchecked Sendable {
 
     /// Returns the number of bytes that `append` appends.
     package func count(of text: UnsafeRawBufferPointer) -> Int {
-        var count = 0
-        var position = 0
-        while position < text.count {
-            let end = min(position + Self.blockBytes, text.count)
-            if isPlainBlock(text, at: position) {
-                count &+= Self.blockBytes
-            } else {
+        texts.withUnsafeBufferPointer { texts in
+            var count = 0
+            var position = 0
+            while position < text.count {
+                let end = min(position + Self.blockBytes, text.count)
+                if isPlainBlock(text, at: position) {
+                    count &+= Self.blockBytes
+                    position = end
+                }
                 while position < end {
                     count &+= Int(truncatingIfNeeded: texts[Int(text[position])] >> 56)
                     position &+= 1
                 }
             }
-            position = end
+            return count
         }
-        return count
     }
 
     package func append(_ text: UnsafeRawBufferPointer, to output: inout [UInt8]) {
@@ -74,14 +75,16 @@ package struct ByteEscapes: @unchecked Sendable {
     private func write(_ bytes: UnsafeRawPointer, count: Int, to start: UnsafeMutableRawPointer)
         -> Int
     {
-        var (next, target) = (bytes, start)
-        while next != bytes + count {
-            let entry = texts[Int(next.load(as: UInt8.self))]
-            target.storeBytes(of: entry.littleEndian, as: UInt64.self)
-            target += Int(truncatingIfNeeded: entry >> 56)
-            next += 1
+        texts.withUnsafeBufferPointer { texts in
+            var (next, target) = (bytes, start)
+            while next != bytes + count {
+                let entry = texts[Int(next.load(as: UInt8.self))]
+                target.storeBytes(of: entry.littleEndian, as: UInt64.self)
+                target += Int(truncatingIfNeeded: entry >> 56)
+                next += 1
+            }
+            return target - start
         }
-        return target - start
     }
 
     /// Returns whether a whole block begins at `position`, and has no byte with an escape.

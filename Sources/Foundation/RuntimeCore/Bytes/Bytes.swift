@@ -75,6 +75,7 @@ package struct Bytes: Sendable {
     }
 
     /// Returns the position of the first `byte` from `from` on.
+    @inlinable
     package func firstIndex(of byte: UInt8, from: Int = 0) -> Int? {
         withUnsafeBytes { $0.position(of: byte, from: from) }
     }
@@ -141,6 +142,7 @@ extension Bytes: ExpressibleByArrayLiteral, CustomStringConvertible {
 extension UnsafeRawBufferPointer {
     /// Returns the position of the first `byte` from `from` on. `firstIndex(of:)` would look at one
     /// byte at a time.
+    @usableFromInline
     package func position(of byte: UInt8, from: Int = 0) -> Int? {
         guard from < count, let baseAddress else { return nil }
         return memchr(baseAddress + from, CInt(byte), count - from).map {

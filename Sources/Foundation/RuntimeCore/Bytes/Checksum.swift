@@ -68,6 +68,37 @@ package enum CRC32C {
     }
 }
 
+extension CRC32C {
+    /// A checksum of many short parts. It collects them, because long runs are three times faster.
+    package struct Running: ~Copyable {
+        private static var bufferBytes: Int { 24 << 10 }
+
+        private var crc: UInt32 = 0
+        private let buffer = UnsafeMutableRawPointer.allocate(byteCount: bufferBytes, alignment: 8)
+        private var used = 0
+
+        package init() {}
+
+        deinit { buffer.deallocate() }
+
+        /// The checksum of all parts so far.
+        package var value: UInt32 {
+            extend(crc, with: UnsafeRawBufferPointer(start: buffer, count: used))
+        }
+
+        package mutating func add(_ part: UnsafeRawBufferPointer) {
+            guard var next = part.baseAddress else { return }
+            var rest = part.count
+            while rest > 0 {
+                let count = min(rest, Self.bufferBytes - used)
+                (buffer + used).copyMemory(from: next, byteCount: count)
+                (next, rest, used) = (next + count, rest - count, used + count)
+                if used == Self.bufferBytes { (crc, used) = (value, 0) }
+            }
+        }
+    }
+}
+
 #if arch(x86_64) || arch(arm64)
     /// Computes CRC-32C with the processor's instruction. It works on the raw CRC register, without
     /// the initial and final xor.

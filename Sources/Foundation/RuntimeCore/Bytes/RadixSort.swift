@@ -2,6 +2,7 @@
 //  and passes their common prefix again; here each part of a text is read once.
 
 /// A value whose order is that of a sequence of words.
+@usableFromInline
 package protocol RadixKey: Comparable {
     /// Returns the word at `level`. It is asked only for a level that the value reaches.
     func word(at level: Int) -> UInt64
@@ -10,59 +11,94 @@ package protocol RadixKey: Comparable {
 }
 
 extension Int64: RadixKey {
+    @inlinable
     package func word(at level: Int) -> UInt64 { UInt64(bitPattern: self ^ .min) }
+    @inlinable
     package static func continues(after word: UInt64) -> Bool { false }
 }
 
 extension Bytes: RadixKey {
+    @inlinable
     package func word(at level: Int) -> UInt64 { withUnsafeBytes { Self.word(of: $0, at: level) } }
 
     /// Returns seven bytes of `text`, followed by the number of the remaining ones up to eight.
+    @inlinable
     package static func word(of text: UnsafeRawBufferPointer, at level: Int) -> UInt64 {
         KeyOrder.prefix(text, from: 7 * level) & ~0xFF | UInt64(min(text.count - 7 * level, 8))
     }
 
+    @inlinable
     package static func continues(after word: UInt64) -> Bool { word & 0xFF == 8 }
 }
 
 extension Array {
-    /// Returns the elements in the order of their keys. Those with equal keys keep their order.
-    /// Takes `RadixSort.bytesPerElement` beside the result.
-    package func sorted<Key: RadixKey>(byKey key: (Element) -> Key, isDescending: Bool = false)
-        -> [Element]
-    {
+    /// Sorts the elements by their keys. Those with equal keys keep their order. Needs
+    /// `RadixSort.bytesPerElement` of further memory.
+    @inlinable
+    package mutating func sort<Key: RadixKey>(
+        byKey key: (Element) -> Key, isDescending: Bool = false
+    ) {
         let mask: UInt64 = isDescending ? .max : 0
-        return withUnsafeBufferPointer { elements in
-            RadixSort.order(count: count) { position, level in
-                key(elements[position]).word(at: level) ^ mask
+        withUnsafeMutableBufferPointer { elements in
+            var order = RadixSort.order(count: elements.count) { [elements] items, level in
+                for place in items.indices {
+                    items[place].word = key(elements[items[place].position]).word(at: level) ^ mask
+                }
             } continues: {
                 Key.continues(after: $0 ^ mask)
-            }.map { elements[$0.position] }
+            }
+            // Follows each cycle of the order. Copying the elements would count their references.
+            for start in order.indices {
+                var place = start
+                while case let source = order[place].position, source != place {
+                    order[place].position = place
+                    if source == start { break }
+                    elements.swapAt(place, source)
+                    place = source
+                }
+            }
         }
     }
 }
 
-extension Sequence where Element: RadixKey {
+extension Sequence {
+    /// Returns the elements in the order of `Array.sort(byKey:)`.
+    @inlinable
+    package func sorted(byKey key: (Element) -> some RadixKey) -> [Element] {
+        var elements = Array(self)
+        elements.sort(byKey: key)
+        return elements
+    }
+}
+
+extension Sequence<Bytes> {
     /// Has the result of `sorted()`, and is several times faster for many elements.
-    package func radixSorted() -> [Element] { Array(self).sorted(byKey: { $0 }) }
+    @inlinable
+    package func radixSorted() -> [Bytes] { sorted(byKey: { $0 }) }
 }
 
 /// A stable radix sort that begins with the most significant digit.
+@usableFromInline
 package enum RadixSort {
+    @usableFromInline
     struct Item {
-        var word: UInt64
-        let position: Int
+        @usableFromInline var word: UInt64
+        @usableFromInline var position: Int
     }
 
-    private typealias Items = UnsafeMutableBufferPointer<Item>
+    @usableFromInline
+    typealias Items = UnsafeMutableBufferPointer<Item>
 
     package static var bytesPerElement: Int { 2 * MemoryLayout<Item>.stride }
     /// Up to this many items are sorted by insertion.
     private static var fewItems: Int { 24 }
 
     /// Returns the positions `0..<count` in the order of their words.
+    ///
+    /// - Parameter load: gives some items their words of a level.
+    @usableFromInline
     static func order(
-        count: Int, word: (_ position: Int, _ level: Int) -> UInt64, continues: (UInt64) -> Bool
+        count: Int, load: (Items, _ level: Int) -> Void, continues: (UInt64) -> Bool
     ) -> [Item] {
         var result = (0..<count).map { Item(word: 0, position: $0) }
         let spare = Items.allocate(capacity: count)
@@ -72,9 +108,7 @@ package enum RadixSort {
             var open = [(range: 0..<count, level: 0)]
             while let (range, level) = open.popLast() {
                 let items = Items(rebasing: all[range])
-                for place in items.indices {
-                    items[place].word = word(items[place].position, level)
-                }
+                load(items, level)
                 sort(items, spare: spare)
                 var start = range.lowerBound
                 while start < range.upperBound {

@@ -32,13 +32,14 @@ package struct MetricsText: ~Copyable {
         _ name: String, _ help: String, _ histograms: [(labels: String, histogram: Histogram)]
     ) {
         header(name, help, "histogram")
+        let bucket = name + "_bucket"
         for (labels, histogram) in histograms {
             let (cumulative, sum, total) = histogram.snapshot
             let prefix = labels.isEmpty ? "" : labels + ","
             for (bound, count) in zip(histogram.bounds, cumulative) {
-                sample(name + "_bucket", prefix + "le=\"\(format(bound))\"", String(count))
+                sample(bucket, prefix + "le=\"\(format(bound))\"", String(count))
             }
-            sample(name + "_bucket", prefix + "le=\"+Inf\"", String(total))
+            sample(bucket, prefix + "le=\"+Inf\"", String(total))
             sample(name + "_sum", labels, format(sum))
             sample(name + "_count", labels, String(total))
         }
@@ -63,8 +64,15 @@ package struct MetricsText: ~Copyable {
     }
 
     private mutating func sample(_ name: String, _ labels: String, _ value: String) {
-        let braces = labels.isEmpty ? "" : "{\(labels)}"
-        bytes += Array("\(name)\(braces) \(value)\n".utf8)
+        bytes.append(contentsOf: name.utf8)
+        if !labels.isEmpty {
+            bytes.append(UInt8(ascii: "{"))
+            bytes.append(contentsOf: labels.utf8)
+            bytes.append(UInt8(ascii: "}"))
+        }
+        bytes.append(UInt8(ascii: " "))
+        bytes.append(contentsOf: value.utf8)
+        bytes.append(UInt8(ascii: "\n"))
     }
 
     /// Formats a value as briefly as possible, without a fraction for whole numbers below 2^53.

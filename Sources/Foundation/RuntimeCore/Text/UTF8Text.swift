@@ -1,6 +1,7 @@
 //  Finds the bytes of a text that are not valid UTF-8.
 
 /// Validates UTF-8: shortest encodings, no surrogates, no values above U+10FFFF.
+@usableFromInline
 package enum UTF8Text {
     /// Divides a text into runs of ordinary characters, and what stands between them.
     ///
@@ -8,6 +9,7 @@ package enum UTF8Text {
     ///   - isSpecial: returns whether a character outside of ASCII ends a run.
     ///   - body: receives each run, and then the special character or the invalid byte that ends
     ///     it. The last run has nothing after it, and may be empty like any other.
+    @inlinable
     package static func split(
         _ text: UnsafeRawBufferPointer, isSpecial: (_ scalar: UInt32) -> Bool,
         _ body: (_ run: UnsafeRawBufferPointer, _ after: Irregular?) -> Void
@@ -34,6 +36,7 @@ package enum UTF8Text {
     }
 
     /// What ends a run of `split`.
+    @usableFromInline
     package enum Irregular: Equatable {
         case character(UInt32)
         case invalid(UInt8)
@@ -53,6 +56,7 @@ package enum UTF8Text {
     }
 
     /// Returns the position of the first byte from `start` on that is not ASCII, or the end.
+    @inlinable
     package static func endOfASCII(in text: UnsafeRawBufferPointer, from start: Int = 0) -> Int {
         var position = start
         while position <= text.count &- 8 {
@@ -66,6 +70,7 @@ package enum UTF8Text {
     }
 
     /// Decodes a character that begins with a byte outside of ASCII. An invalid one has length 1.
+    @inlinable
     static func character(in text: UnsafeRawBufferPointer, at position: Int)
         -> (scalar: UInt32, length: Int)
     {

@@ -19,6 +19,7 @@ package struct ConsensusRole: Role, ~Copyable {
     private let eventLog: RaftEventLog
     private var node: RawNode
     private var nextTick: Instant
+    private var hasRun = false
     private var tickMonitor: LeaderTickMonitor
     private var writes = PendingWrites()
     /// The index of a committed membership change that the apply role has not applied yet. While it
@@ -83,11 +84,13 @@ package struct ConsensusRole: Role, ~Copyable {
         }
     }
 
-    package var wakeAt: Instant? { nextTick }
+    /// The first run need not wait for a tick: it passes on the entries that the WAL has.
+    package var wakeAt: Instant? { hasRun ? nextTick : Instant(nanoseconds: 0) }
 
     package mutating func run(
         _ inputs: [ConsensusInput], now: ClockReading, outputs: inout [ConsensusOutput]
     ) {
+        hasRun = true
         node.abstains = status.abstains || node.hasLostEntries
         node.mayLeadAlone = status.mayLeadAlone
         proposals.bytesMax = min(

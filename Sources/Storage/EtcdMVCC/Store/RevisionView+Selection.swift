@@ -153,7 +153,7 @@ struct RangeSelection<Value: RadixKey> {
 
     /// The memory of the elements, with the buffer that sorting them needs.
     var memoryBytes: Int {
-        elements.count * (2 * MemoryLayout<Element>.stride + RadixSort.bytesPerElement)
+        elements.count * (MemoryLayout<Element>.stride + RadixSort.bytesPerElement)
     }
 
     mutating func add(_ value: Value, _ revision: Revision) {
@@ -170,7 +170,7 @@ struct RangeSelection<Value: RadixKey> {
     }
 
     private mutating func cut() {
-        elements = elements.sorted(byKey: \.value, isDescending: isDescending)
+        elements.sort(byKey: { $0.value }, isDescending: isDescending)
         guard elements.count >= limit else { return }
         elements.removeLast(elements.count - limit)
         last = elements.last?.value

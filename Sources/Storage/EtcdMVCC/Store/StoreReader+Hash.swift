@@ -42,7 +42,7 @@ extension RevisionView {
         // compaction keeps. A deletion at the compact revision itself is never hashed, because etcd
         // before 3.4.34 and 3.5.16 does not keep it.
         let isCurrent = { reader.compactRevision == compacted }
-        var kept = try revisions(at: main)
+        var kept = compacted > 0 ? try revisions(at: main) : []
         var equivalent: UInt32?
         if kept.isEmpty, compacted > 0 {
             guard let rest = try left(byCompactionAt: compacted) else { return nil }
@@ -112,7 +112,8 @@ extension RevisionView {
         var wasCurrentAtStart: Bool?
         var position = 0
         var problem: MVCCError?
-        var crc = CRC32C.checksum(StoreBuckets.key.name)
+        var crc = CRC32C.Running()
+        StoreBuckets.key.name.withUnsafeBytes { crc.add($0) }
         var passed = ScannedPages(view)
         view.scan(StoreBuckets.key, from: .empty, to: nil) { key, record in
             passed.count(key, record)
@@ -131,14 +132,15 @@ extension RevisionView {
                 while position < kept.count, kept[position] < revision { position += 1 }
                 if position == kept.count || kept[position] != revision { return true }
             }
-            crc = CRC32C.extend(CRC32C.extend(crc, with: key), with: record)
+            crc.add(key)
+            crc.add(record)
             return true
         }
         passed.release()
         if let problem { throw problem }
         // A corrupt page ends the scan in the same way as the end of the bucket.
         if let corruption = reader.views.corruption { throw .corrupt("\(corruption)") }
-        return wasCurrentAtStart == false ? nil : crc
+        return wasCurrentAtStart == false ? nil : crc.value
     }
 
     /// The revisions that a compaction at `compacted` keeps; `nil` if another one has begun.

@@ -5,7 +5,7 @@ import RuntimeCore
 
 extension Diagnosis {
     /// Counters that hardly increase in a healthy member, with the tolerated rate per second.
-    private static let failureCounters: [(String, name: String, summary: String, rate: Double)] = [
+    static let failureCounters: [(String, name: String, summary: String, rate: Double)] = [
         ("etcd_server_read_indexes_failed_total", "failed-reads", "linearizable reads fail", 0),
         ("etcd_server_slow_read_indexes_total", "slow-reads", "linearizable reads are slow", 1),
         ("etcd_server_heartbeat_send_failures_total", "late-heartbeats", "heartbeats are late", 2),

@@ -294,6 +294,7 @@ struct SnapshotRestore {
             if bytes.isEmpty { break }
             digest.update(data: bytes)
             try output.write(bytes, at: position)
+            output.startWriting(from: position, count: bytes.count)
             position += bytes.count
             progress.advance(to: position, of: end)
         }

@@ -46,7 +46,7 @@ struct KeyFile: Sendable {
         if let absent = keys.absent { Self.write("absent", list: absent.radixSorted(), to: &text) }
         if !directories.isEmpty { Self.write("directories", list: directories, to: &text) }
         text += "\"keys\":[".utf8
-        for (place, pair) in Array(keys.pairs.values).sorted(byKey: \.key).enumerated() {
+        for (place, pair) in keys.pairs.values.sorted(byKey: \.key).enumerated() {
             text.append(place == 0 ? "\n{" : ",\n{")
             Self.write("key", pair.key, to: &text)
             text.append(",")

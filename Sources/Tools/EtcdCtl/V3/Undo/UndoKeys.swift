@@ -45,6 +45,9 @@ struct V3UndoKeys: UndoKeys {
     static let batchBytes = 512 << 10
     /// The maximum number of keys in one transaction: the default of `--max-txn-ops`.
     static let batchCount = 128
+    /// Many changes are divided into parts of this size, of which a few are written at once. The
+    /// client then prepares one transaction while the cluster stores another.
+    private static let (partCount, partsMax) = (8 * batchCount, 4)
 
     let context: CommandContext
     let range: RangeRequest
@@ -168,7 +171,31 @@ struct V3UndoKeys: UndoKeys {
     func write(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
         async throws(ToolError)
     {
-        var rest = changes[...]
+        let parts = stride(from: 0, to: changes.count, by: Self.partCount).map {
+            changes[$0...].prefix(Self.partCount)
+        }
+        // A part reports its outcomes even if it has failed in the middle.
+        var failure: ToolError?
+        let waiting = parts.lazy.prefix { _ in failure == nil }
+        _ = await Concurrently.forEach(waiting, weightMax: Self.partsMax) { part async in
+            var outcomes: [(UndoChange, UndoOutcome)] = []
+            do throws(ToolError) {
+                try await writeInTurn(part) { outcomes.append(($0, $1)) }
+                return (outcomes, ToolError?.none)
+            } catch {
+                return (outcomes, error)
+            }
+        } ended: { _, result in
+            result.0.forEach(ended)
+            failure = failure ?? result.1
+        }
+        if let failure { throw failure }
+    }
+
+    private func writeInTurn(
+        _ changes: ArraySlice<UndoChange>, ended: (UndoChange, UndoOutcome) -> Void
+    ) async throws(ToolError) {
+        var rest = changes
         var countMax = Self.batchCount
         var count = countMax
         while !rest.isEmpty {
@@ -213,11 +240,15 @@ struct V3UndoKeys: UndoKeys {
         if batch.count == 1 { return [(batch[0], try await commit(alone: batch[0]))] }
         var results: [(UndoChange, Bool)] = []
         var open = batch
+        // Conflicts are rare, so only a second attempt asks for the keys that have changed.
+        if try await write(unlessChanged: batch) { return batch.map { ($0, true) } }
         while !open.isEmpty {
             // A retry is safe: the comparisons then fail, and the keys already have the wanted
             // state.
+            var request = Self.transaction(open)
+            request.failure = open.map { RequestOp(request: .range(RangeRequest(key: $0.key))) }
             let response = try await context.cluster.call(
-                Self.transaction(open), until: context.settings.newDeadline, isIdempotent: true)
+                request, until: context.settings.newDeadline, isIdempotent: true)
             if response.succeeded { return results + open.map { ($0, true) } }
             var unchanged: [UndoChange] = []
             for (change, each) in zip(open, response.responses) {
@@ -240,13 +271,17 @@ struct V3UndoKeys: UndoKeys {
     /// it reads the key in a second request, so that a value near the size limit still fits into
     /// the transaction.
     private func commit(alone change: UndoChange) async throws(GRPCStatus) -> Bool {
-        var request = Self.transaction([change])
-        request.failure = []
-        let deadline = context.settings.newDeadline
-        let response = try await context.cluster.call(request, until: deadline, isIdempotent: true)
-        if response.succeeded { return true }
-        let found = try await context.cluster.call(RangeRequest(key: change.key), until: deadline)
+        if try await write(unlessChanged: [change]) { return true }
+        let found = try await context.cluster.call(
+            RangeRequest(key: change.key), until: context.settings.newDeadline)
         return change.isMet(by: found.kvs.first)
+    }
+
+    /// Writes all changes or none, and returns whether it has written them.
+    private func write(unlessChanged changes: [UndoChange]) async throws(GRPCStatus) -> Bool {
+        try await context.cluster.call(
+            Self.transaction(changes), until: context.settings.newDeadline, isIdempotent: true
+        ).succeeded
     }
 
     private static func transaction(_ changes: [UndoChange]) -> TxnRequest {
@@ -261,7 +296,6 @@ struct V3UndoKeys: UndoKeys {
                 request.success.append(
                     RequestOp(request: .deleteRange(DeleteRangeRequest(key: key))))
             }
-            request.failure.append(RequestOp(request: .range(RangeRequest(key: key))))
         }
         return request
     }

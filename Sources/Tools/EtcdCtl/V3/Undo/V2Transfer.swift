@@ -72,7 +72,7 @@ enum V2Transfer {
     {
         var file = KeyFile(keys: KeySet(revision: found.revision))
         var (unreadable, expiring): ([Bytes], [Bytes]) = ([], [])
-        let pairs = Array(found.pairs.values).sorted(byKey: \.key)
+        let pairs = found.pairs.values.sorted(byKey: \.key)
         // The nodes of a directory follow it in this order, so they are seen before it.
         var (next, nextPermanent) = (Bytes.empty, Bytes.empty)
         for pair in pairs.reversed() {
