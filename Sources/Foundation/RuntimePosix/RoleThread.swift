@@ -7,7 +7,7 @@ import Synchronization
 /// A thread that creates a role, runs it whenever it has messages or its `wakeAt` has passed, and
 /// destroys it.
 ///
-/// If the role never waits for an fsync, other threads may borrow it: they run it themselves
+/// Other threads may borrow the role if they can afford its waits: they run it themselves
 /// instead of waking this thread (`runOnCallingThread`). Runs never overlap, and a borrower never
 /// waits for the run of another thread.
 package final class RoleThread: Sendable {
@@ -62,8 +62,9 @@ package final class RoleThread: Sendable {
         content.withLock { $0.build = build }
     }
 
-    package func start() {
-        let thread = PosixThread.start(name: name) { self.run() }
+    /// - Parameter afterRun: called on the role's own thread, while others may borrow the role.
+    package func start(afterRun: @escaping @Sendable () -> Void = {}) {
+        let thread = PosixThread.start(name: name) { self.run(afterRun) }
         precondition(thread != nil, "the host allows no further thread")
         content.withLock { $0.thread = thread }
     }
@@ -123,7 +124,7 @@ package final class RoleThread: Sendable {
         turn.withLock { $0.step = step }
     }
 
-    private func run() {
+    private func run(_ afterRun: () -> Void) {
         makeStep()
         while true {
             let isLast = isStopping.load(ordering: .sequentiallyConsistent)
@@ -138,6 +139,7 @@ package final class RoleThread: Sendable {
                 turn.due = due
                 return turn.isWanted
             }
+            afterRun()
             let now = clock.monotonic().nanoseconds
             if due > now, !isWanted { waker.sleep(nanoseconds: due == .max ? nil : due - now) }
         }

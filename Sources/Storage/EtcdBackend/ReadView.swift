@@ -113,13 +113,16 @@ package final class ReadView: Sendable {
     /// - Parameter ignoring: returns true for a bucket name and key to skip.
     package func hash(ignoring: (Bytes, UnsafeRawBufferPointer) -> Bool) -> UInt32 {
         var crc = CRC32C.Running()
+        var uncounted = 0
+        defer { ProcessedBytes.add(uncounted) }
         for name in snapshot.bucketNames.sorted() {
             name.withUnsafeBytes { crc.add($0) }
             let bucket = declared.first { $0.name == name }
             let writes = bucket.map { buffer.writes($0.number) } ?? OrderedWrites()
             let start = UnsafeRawBufferPointer(start: nil, count: 0)
             merge(snapshot.bucket(name), writes, from: start, to: nil) { key, value in
-                ProcessedBytes.add(key.count + value.count)
+                uncounted += key.count + value.count
+                if uncounted > 1 << 20 { ProcessedBytes.add(exchange(&uncounted, with: 0)) }
                 if !ignoring(name, key) {
                     crc.add(key)
                     crc.add(value)

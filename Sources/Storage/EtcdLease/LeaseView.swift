@@ -9,7 +9,7 @@ package struct LeaseView: Sendable, Hashable {
     /// knows the deadline, so other members report the granted TTL.
     package let ttl: Int64
     package let grantedTTL: Int64
-    /// The attached keys, sorted; empty unless requested.
+    /// The attached keys, in any order as in etcd; empty unless requested.
     package let keys: [Bytes]
 }
 

@@ -108,9 +108,7 @@ package final class Lessor: Sendable {
             let left = Int64(lease.deadline.nanoseconds(since: now) / 1_000_000_000)
             return (state.isPrimary ? left : lease.ttl, lease.ttl, withKeys ? lease.keys : [])
         }
-        return found.map {
-            LeaseView(ttl: $0.ttl, grantedTTL: $0.granted, keys: $0.keys.radixSorted())
-        }
+        return found.map { LeaseView(ttl: $0.ttl, grantedTTL: $0.granted, keys: Array($0.keys)) }
     }
 
     /// Returns the IDs of all leases. On the primary they are sorted by deadline, earliest first.

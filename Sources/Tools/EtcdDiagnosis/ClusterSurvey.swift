@@ -201,9 +201,11 @@ struct ClusterSurvey: Sendable {
         if let server, server.read == .succeeded {
             await measureContents(client(of: server.endpoint), loginFailure, &found)
         }
-        try? await Task.sleep(until: start + Self.shortWindow)
+        // The calls above have changed some metrics themselves.
+        let settled = await readings(found.members)
+        try? await Task.sleep(until: min(.now + Self.shortWindow, start + Self.window))
         var after = await readings(found.members)
-        if !MetricsReading.showRest(before, after) {
+        if ContinuousClock.now < start + Self.window, !MetricsReading.showRest(settled, after) {
             try? await Task.sleep(until: start + Self.window)
             after = await readings(found.members)
         }

@@ -16,8 +16,8 @@ extension MetricsReading {
     private static let reads: [String] = [
         "etcd_mvcc_range_total", "etcd_debugging_mvcc_range_total",
     ]
-    /// More reads than these are not only those of `diagnose` and of health checks.
-    private static let ownReadsMax: Double = 20
+    /// More reads than these are not only those of health checks.
+    private static let readsMax: Double = 5
 
     /// Returns whether two readings of all members leave nothing to measure or to confirm: nobody
     /// writes, all members are connected and up to date, and none has ever counted a failure.
@@ -31,7 +31,7 @@ extension MetricsReading {
                 && latest.peersWithoutStream.isEmpty
                 && activities.allSatisfy { latest[$0] == earlier[$0] }
                 && troubles.allSatisfy { latest[$0] ?? 0 == 0 }
-                && reads.allSatisfy { (latest[$0] ?? 0) - (earlier[$0] ?? 0) <= ownReadsMax }
+                && reads.allSatisfy { (latest[$0] ?? 0) - (earlier[$0] ?? 0) <= readsMax }
         }
     }
 }

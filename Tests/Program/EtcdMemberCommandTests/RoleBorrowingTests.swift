@@ -36,13 +36,13 @@ private final class Host: Sendable {
     let mailbox = Mailbox<ClosureRole.Input>(capacity: 1 << 20)
     private let runs = Locked<[(output: Int, thread: pthread_t)]>([])
 
-    init() {
+    init(afterRun: @escaping @Sendable () -> Void = {}) {
         thread.host(mailbox, clock: SystemClock()) {
             ClosureRole()
         } route: { outputs in
             self.runs.withLock { $0.append((outputs[0], pthread_self())) }
         }
-        thread.start()
+        thread.start(afterRun: afterRun)
     }
 
     var outputs: [Int] { runs.withLock { $0.map(\.output) } }
@@ -130,6 +130,98 @@ struct RoleBorrowingTests {
             try await waitUntil { host.outputs.last == round * 20 }
         }
         host.thread.stop()
+        try await loops.shutdown()
+    }
+}
+
+/// A WAL role whose thread borrows an apply role after each run, for the work in `commits`.
+private final class Pair: Sendable {
+    let apply = Host()
+    let log: Host
+    private let standIn = ThreadPool(name: "standIn", threadsMax: 1)
+    private let commits = Mailbox<ClosureRole.Input>(capacity: 1 << 20)
+
+    init() {
+        let afterRun = Locked<@Sendable () -> Void>({})
+        log = Host { afterRun.withLock { $0 }() }
+        let borrowing = ApplyBorrowing(
+            apply: apply.thread, log: log.thread, standIn: standIn.submit)
+        apply.mailbox.onMessage { borrowing.notePostToApply() }
+        log.mailbox.onMessage { borrowing.notePostToLog() }
+        afterRun.withLock { [apply, commits] in
+            $0 = {
+                borrowing.apply {
+                    var entries: [ClosureRole.Input] = []
+                    commits.drain(into: &entries)
+                    for entry in entries { apply.post(entry) }
+                } work: {
+                    [.nothing, .loneWrite, .more][min(2, apply.mailbox.count)]
+                }
+            }
+        }
+    }
+
+    /// Writes an entry, and then applies it.
+    func write(_ entry: @escaping ClosureRole.Input) {
+        commits.postReserved(entry)
+        log.post()
+        log.thread.wake()
+    }
+
+    func stop() async {
+        log.thread.stop()
+        apply.thread.stop()
+        await standIn.shutdown()
+    }
+}
+
+extension RoleBorrowingTests {
+    @Test("the WAL is written while its thread hangs in the apply role")
+    func standIn() async throws {
+        let (pair, latch, runner) = (Pair(), Latch(), Locked<pthread_t?>(nil))
+        // The first entries may meet the start of the threads.
+        try await waitUntil {
+            let before = pair.apply.outputs.count
+            pair.write { nil }
+            try await waitUntil { pair.apply.outputs.count > before }
+            return pair.apply.lastThread == pair.log.lastThread
+        }
+        let applied = try #require(pair.apply.outputs.last)
+        pair.write {
+            runner.withLock { $0 = pthread_self() }
+            latch.wait()
+            return nil
+        }
+        try await waitUntil { runner.withLock { $0 != nil } }
+        for _ in 0..<3 {
+            let written = Locked(false)
+            pair.apply.post()
+            pair.log.post {
+                written.withLock { $0 = true }
+                return nil
+            }
+            try await waitUntil { written.withLock { $0 } }
+        }
+        latch.open()
+        try await waitUntil { pair.apply.outputs.last == applied + 4 }
+        await pair.stop()
+    }
+
+    @Test("no message to either role is left waiting while the apply role is borrowed")
+    func postsBesideBorrowedApply() async throws {
+        let (pair, loops) = (Pair(), EventLoops(count: 2))
+        for round in 1...300 {
+            pair.write {
+                pair.log.post()
+                return nil
+            }
+            loops.all[0].execute { pair.apply.post() }
+            loops.all[1].execute { pair.log.post() }
+            try await waitUntil {
+                pair.apply.outputs.last == 2 * round && pair.log.outputs.last == 3 * round
+            }
+        }
+        await pair.stop()
         try await loops.shutdown()
     }
 }

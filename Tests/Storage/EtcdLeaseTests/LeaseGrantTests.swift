@@ -58,7 +58,7 @@ struct LeaseGrantTests {
         #expect(try fixture.lessor.keys(of: 7) == [Bytes("a"), Bytes("c")])
         let now = at(0)
         let view = try #require(fixture.lessor.timeToLive(7, withKeys: true, now: now))
-        #expect(view.keys == [Bytes("a"), Bytes("c")])
+        #expect(view.keys.sorted() == [Bytes("a"), Bytes("c")])
         #expect(fixture.lessor.timeToLive(7, withKeys: false, now: now)?.keys == [])
         fixture.remove(7)
         try fixture.grant(7, 10)

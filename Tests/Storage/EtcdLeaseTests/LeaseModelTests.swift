@@ -193,7 +193,7 @@ private struct ModelRun {
         #expect(fixture.lessor.count == model.count)
         guard let view, let lease = model[id] else { return }
         #expect(view.grantedTTL == lease.ttl)
-        #expect(view.keys == lease.keys.sorted())
+        #expect(view.keys.sorted() == lease.keys.sorted())
         let left = lease.deadline > now ? Int64((lease.deadline - now) / second) : 0
         #expect(view.ttl == (isPrimary ? left : lease.ttl))
     }

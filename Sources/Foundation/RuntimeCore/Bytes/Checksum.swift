@@ -71,7 +71,8 @@ package enum CRC32C {
 extension CRC32C {
     /// A checksum of many short parts. It collects them, because long runs are three times faster.
     package struct Running: ~Copyable {
-        private static var bufferBytes: Int { 24 << 10 }
+        /// A little more than a multiple of the three lanes.
+        private static var bufferBytes: Int { 49 << 10 }
 
         private var crc: UInt32 = 0
         private let buffer = UnsafeMutableRawPointer.allocate(byteCount: bufferBytes, alignment: 8)
@@ -87,13 +88,12 @@ extension CRC32C {
         }
 
         package mutating func add(_ part: UnsafeRawBufferPointer) {
-            guard var next = part.baseAddress else { return }
-            var rest = part.count
-            while rest > 0 {
-                let count = min(rest, Self.bufferBytes - used)
-                (buffer + used).copyMemory(from: next, byteCount: count)
-                (next, rest, used) = (next + count, rest - count, used + count)
-                if used == Self.bufferBytes { (crc, used) = (value, 0) }
+            guard let start = part.baseAddress else { return }
+            if part.count > Self.bufferBytes &- used {
+                (crc, used) = (extend(value, with: part), 0)
+            } else {
+                (buffer + used).copyMemory(from: start, byteCount: part.count)
+                used &+= part.count
             }
         }
     }

@@ -2,6 +2,7 @@
 
 import Dispatch
 import EtcdDataDirectory
+import EtcdMembership
 import EtcdReplica
 import EtcdStateMachine
 import EtcdWAL
@@ -18,6 +19,8 @@ final class RoleWiring: Sendable {
     private let consensus: RoleThread
     private let apply: RoleThread
     private let log: RoleThread
+    /// What the WAL's thread does after each run of its role.
+    private let afterWrite: @Sendable () -> Void
     /// Signalled when the apply role has given the WAL role its last input.
     private let lastWrite = DispatchSemaphore(value: 0)
 
@@ -68,16 +71,36 @@ final class RoleWiring: Sendable {
                 wal: wal, snapshotter: snapshotter, onWritten: router.releaseReplies)
         } route: {
             router.route($0)
-            runConsensus(isIdle: mailboxes.log.isEmpty)
+        }
+        let borrowing = ApplyBorrowing(apply: apply, log: log) {
+            [pool = listeners.walReads] write in
+            pool.submit {
+                write()
+                runConsensus(isIdle: false)
+            }
+        }
+        afterWrite = { [status = replica.status, members = replica.members] in
+            let isIdle = mailboxes.log.isEmpty
+            // Only the one member of a cluster commits an entry by its own fsync.
+            guard isIdle, !mailboxes.consensus.isEmpty, members.list.count == 1
+            else { return runConsensus(isIdle: isIdle) }
+            borrowing.apply {
+                runConsensus(isIdle: true)
+            } work: {
+                if mailboxes.apply.isEmpty { return .nothing }
+                let isLone = status.committed == status.applied.next && mailboxes.log.isEmpty
+                return isLone ? .loneWrite : .more
+            }
         }
         let borrowers = BorrowingLoops(loops, role: consensus)
         mailboxes.consensus.onMessage { borrowers.notePost() }
-        mailboxes.apply.onMessage { apply.wake() }
-        mailboxes.log.onMessage { log.wake() }
+        mailboxes.apply.onMessage { borrowing.notePostToApply() }
+        mailboxes.log.onMessage { borrowing.notePostToLog() }
     }
 
     func start() {
-        for thread in [log, apply, consensus] { thread.start() }
+        log.start(afterRun: afterWrite)
+        for thread in [apply, consensus] { thread.start() }
     }
 
     /// Closes the WAL and the database, replies to all waiting requests, and ends the threads.

@@ -21,7 +21,7 @@ package final class RoleRouter: Sendable {
         let background: any BackgroundPool
         let snapshots: any BackgroundPool
         let syncs: any BackgroundPool
-        let walReads: any BackgroundPool
+        package let walReads: any BackgroundPool
         let files: any FileSystem & Sendable
         let peers: @Sendable (PeerChange) -> Void
         let event: @Sendable (ReplicaEvent) -> Void

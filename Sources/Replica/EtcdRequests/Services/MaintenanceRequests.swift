@@ -146,10 +146,7 @@ package final class MaintenanceRequests: Sendable {
             var response = HashResponse()
             response.header = replica.currentHeader
             let start = replica.clock.monotonic()
-            response.hash = v3.backend.view().hash {
-                [records = StoreBuckets.key.name] bucket, key in
-                bucket != records && DatabaseRecords.isVolatile(bucket, key)
-            }
+            response.hash = v3.backend.view().hash(ignoring: DatabaseRecords.isVolatile)
             v3.metrics.hashes.observe(
                 nanoseconds: replica.clock.monotonic().nanoseconds(since: start))
             address.deliver(

@@ -27,6 +27,8 @@ extension Output {
 
     /// - Parameter hasKeys: whether the keys were requested.
     func show(_ response: LeaseTimeToLiveResponse, hasKeys: Bool) throws(ToolError) {
+        var response = response
+        response.keys = response.keys.radixSorted()
         var simple: OutputText = """
             lease \(hex: response.id, width: 16) granted with TTL(\(response.grantedTTL)s), \
             remaining(\(response.ttl)s)

@@ -46,7 +46,7 @@ struct KeyFile: Sendable {
         if let absent = keys.absent { Self.write("absent", list: absent.radixSorted(), to: &text) }
         if !directories.isEmpty { Self.write("directories", list: directories, to: &text) }
         text += "\"keys\":[".utf8
-        for (place, pair) in keys.pairs.values.sorted(byKey: \.key).enumerated() {
+        for (place, pair) in keys.pairs.values.sorted(byKey: { $0.key }).enumerated() {
             text.append(place == 0 ? "\n{" : ",\n{")
             Self.write("key", pair.key, to: &text)
             text.append(",")
@@ -103,6 +103,7 @@ struct KeyFile: Sendable {
         }
         directories = (json["directories"]?.elements ?? []).compactMap { Self.field("key", of: $0) }
         var found: Set<Bytes> = []
+        keys.pairs.reserveCapacity(entries.count)
         for (place, entry) in entries.enumerated() {
             guard let key = Self.field("key", of: entry), !key.isEmpty,
                 let value = Self.field("value", of: entry)

@@ -189,6 +189,7 @@ struct Restoration {
     ) async throws(ToolError) -> [Bytes: UndoOutcome] {
         var outcomes: [Bytes: UndoOutcome] = [:]
         let total = deletions.count + puts.count
+        outcomes.reserveCapacity(total)
         let progress = ProgressLine("writing", of: total, unit: "keys")
         defer { progress.finish() }
         func note(_ change: UndoChange, _ outcome: UndoOutcome) {

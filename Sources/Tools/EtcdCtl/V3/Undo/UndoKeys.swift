@@ -158,6 +158,7 @@ struct V3UndoKeys: UndoKeys {
             let page = try await context.cluster.call(request, until: context.settings.newDeadline)
             if request.revision == 0 { request.revision = page.header?.revision ?? 0 }
             progress.advance(to: pairs.count, of: pairs.count + Int(page.count))
+            pairs.reserveCapacity(pairs.count + Int(page.count))
             for pair in page.kvs { pairs[pair.key] = pair }
             guard page.more, let last = page.kvs.last else {
                 return KeySet(revision: request.revision, pairs: pairs)

@@ -61,13 +61,10 @@ struct UndoPlan: Sendable {
     ///   - keepsNew: whether to keep the keys that are not in `old`.
     init(old: KeySet, present: KeySet, start: Start? = nil, keepsNew: Bool = false) {
         var writes: [UndoChange] = []
-        for key in (old.absent ?? Set(present.pairs.keys)).union(old.pairs.keys).radixSorted() {
-            let earlier = old.pairs[key]
-            let now = present.pairs[key]
-            if keepsNew, earlier == nil { continue }
+        func compare(_ key: Bytes, _ earlier: KeyValue?, _ now: KeyValue?) {
             let hadLease = earlier?.lease ?? 0 != 0
             let hasLease = now?.lease ?? 0 != 0
-            if earlier?.value == now?.value, hadLease == hasLease { continue }
+            if earlier?.value == now?.value, hadLease == hasLease { return }
             if hadLease || earlier == nil && hasLease {
                 leased.append(key)
             } else if let start,
@@ -80,7 +77,16 @@ struct UndoPlan: Sendable {
                 changes.append(UndoChange(key: key, value: nil, present: now))
             }
         }
+        for (key, earlier) in old.pairs { compare(key, earlier, present.pairs[key]) }
+        for (key, now) in keepsNew ? [:] : present.pairs
+        where old.pairs[key] == nil && old.absent?.contains(key) != false {
+            compare(key, nil, now)
+        }
+        changes.sort(byKey: { $0.key })
+        writes.sort(byKey: { $0.key })
         changes += writes
+        leased = leased.radixSorted()
+        conflicts = conflicts.radixSorted()
     }
 
     /// Prints the preview: one line for each key, and one with the totals.

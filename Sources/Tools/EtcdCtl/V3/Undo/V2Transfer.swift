@@ -72,7 +72,7 @@ enum V2Transfer {
     {
         var file = KeyFile(keys: KeySet(revision: found.revision))
         var (unreadable, expiring): ([Bytes], [Bytes]) = ([], [])
-        let pairs = found.pairs.values.sorted(byKey: \.key)
+        let pairs = found.pairs.values.sorted(byKey: { $0.key })
         // The nodes of a directory follow it in this order, so they are seen before it.
         var (next, nextPermanent) = (Bytes.empty, Bytes.empty)
         for pair in pairs.reversed() {
@@ -126,7 +126,7 @@ enum V2Transfer {
         var omissions: [Omission] = []
         var parents: Set<Bytes> = []
         let pairs = file.keys.pairs.values + file.directories.map { KeyValue(key: $0) }
-        for var pair in pairs.sorted(byKey: \.key) {
+        for var pair in pairs.sorted(byKey: { $0.key }) {
             let name = pair.key
             if name.array.first != slash { pair.key = Bytes([slash] + name.array) }
             if pair.key.count == 1 || PathCleaning.cleaned(pair.key) != pair.key {
