@@ -40,11 +40,7 @@ static inline unsigned long long crc32c_word(const unsigned char *bytes) {
 __attribute__((target(CRC32C_EXTENSION), noinline)) static inline unsigned int
 crc32c_advance(unsigned int crc, const void *start, long count) {
     const unsigned char *bytes = start;
-    for (; count >= 8; bytes += 8, count -= 8) {
-        // The processor's own prefetching stops at the end of each page of memory.
-        __builtin_prefetch(bytes + 1024);
-        crc = CRC32C_ADD_WORD(crc, crc32c_word(bytes));
-    }
+    for (; count >= 8; bytes += 8, count -= 8) crc = CRC32C_ADD_WORD(crc, crc32c_word(bytes));
     for (; count > 0; bytes++, count--) crc = CRC32C_ADD_BYTE(crc, *bytes);
     return crc;
 }
@@ -60,6 +56,10 @@ __attribute__((target(CRC32C_EXTENSION), noinline)) static inline struct crc32c_
 crc32c_advance_lanes(unsigned int crc, const void *start, long count) {
     const unsigned char *bytes = start;
     unsigned long long first = crc, second = 0, third = 0;
+    // The processor's own prefetching does not follow short lanes. An invalid address is harmless.
+    for (long ahead = 0; ahead < 3 * count; ahead += 64) {
+        __builtin_prefetch((const void *)((unsigned long)start + 2048 + ahead));
+    }
     for (const unsigned char *end = bytes + count; bytes < end; bytes += 8) {
         first = CRC32C_ADD_WORD(first, crc32c_word(bytes));
         second = CRC32C_ADD_WORD(second, crc32c_word(bytes + count));

@@ -71,8 +71,7 @@ package enum CRC32C {
 extension CRC32C {
     /// A checksum of many short parts. It collects them, because long runs are three times faster.
     package struct Running: ~Copyable {
-        /// A little more than a multiple of the three lanes.
-        private static var bufferBytes: Int { 49 << 10 }
+        private static var bufferBytes: Int { 16 << 10 }
 
         private var crc: UInt32 = 0
         private let buffer = UnsafeMutableRawPointer.allocate(byteCount: bufferBytes, alignment: 8)
@@ -104,9 +103,9 @@ extension CRC32C {
     /// the initial and final xor.
     private enum Instruction {
         static let isSupported = crc32c_is_supported()
-        /// The size of each of the three parts (lanes) that are processed in parallel. Smaller
-        /// lanes, within one page of memory, would defeat the processor's prefetching.
-        private static let laneBytes = 8 << 10
+        /// The size of each of the three parts (lanes) that are processed in parallel. They are
+        /// short, so that a page of the database or a small write has several.
+        private static var laneBytes: Int { 256 }
 
         /// A table for advancing a register over one lane of zeros: the result for each byte
         /// position of the register and each value of that byte.
@@ -125,20 +124,21 @@ extension CRC32C {
             guard var next = buffer.baseAddress else { return register }
             var register = register
             var rest = buffer.count
-            while rest >= 3 * laneBytes {
-                let lanes = crc32c_advance_lanes(register, next, laneBytes)
-                register = skipLane(skipLane(lanes.first) ^ lanes.second) ^ lanes.third
-                next += 3 * laneBytes
-                rest -= 3 * laneBytes
+            if rest >= 3 * laneBytes {
+                laneTable.withUnsafeBufferPointer { table in
+                    func skipLane(_ register: UInt32) -> UInt32 {
+                        table[Int(register & 0xFF)] ^ table[256 + Int(register >> 8 & 0xFF)]
+                            ^ table[512 + Int(register >> 16 & 0xFF)] ^ table[768 + Int(register >> 24)]
+                    }
+                    while rest >= 3 * laneBytes {
+                        let lanes = crc32c_advance_lanes(register, next, laneBytes)
+                        register = skipLane(skipLane(lanes.first) ^ lanes.second) ^ lanes.third
+                        next += 3 * laneBytes
+                        rest -= 3 * laneBytes
+                    }
+                }
             }
             return crc32c_advance(register, next, rest)
-        }
-
-        private static func skipLane(_ register: UInt32) -> UInt32 {
-            (0..<4).reduce(0) { (sum: UInt32, place: Int) in
-                let byte = UInt8(truncatingIfNeeded: register >> (place * 8))
-                return sum ^ laneTable[place * 256 + Int(byte)]
-            }
         }
     }
 #endif
