@@ -315,7 +315,7 @@ def command(line, expect, keys=None, files=None, **steps):
                 seconds, output = run_command(site, line, **names)
                 sample.count, sample.seconds = sample.count + 1, sample.seconds + seconds
                 check(expect(output), output)
-                size = sum(path.stat().st_size for path in (site.place / "output").rglob("*"))
+                size = sum(path.stat().st_size for path in (site.place / "output").rglob("*") if path.suffix != ".wal")
                 check(size >= (files or 0), f"files of {size} bytes")
         return sample
     return measure

@@ -78,8 +78,13 @@ def gets(keys=SOME, serializable=False, **options):
 
 def ranges(keys, via=None, **fields):
     count = 0 if "count_only" in fields else min(fields.get("limit", keys.count), keys.count)
-    return calls("Range", {**keys.range, **fields},
-                 lambda response: (len(response.kvs), response.count) == (count, keys.count), keys, via=via)
+    field = {"VALUE": "value", "MOD": "mod_revision"}.get(fields.get("sort_target"), "key")
+
+    def expect(response):
+        order = [getattr(kv, field) for kv in response.kvs]
+        return (len(order), response.count) == (count, keys.count) and order == sorted(
+            order, reverse=fields.get("sort_order") == "DESCEND")
+    return calls("Range", {**keys.range, **fields}, expect, keys, via=via)
 
 
 def txns(keys=SOME, **options):
@@ -155,7 +160,8 @@ TABLE = {
         Row("utl-snapshot-restore", command(
             "etcdutl snapshot restore {file} --data-dir {output}", lambda _: True, ALL, DATABASE_BYTES,
             file=flows.saved_snapshot)),
-        Row("diagnose", command("etcd-swift diagnose", bool, ALL), stand_in=("etcd has no such command", None, None)),
+        Row("diagnose", command("etcd-swift diagnose", has("a linearizable read succeeds"), ALL),
+            stand_in=("etcd has no such command", None, None)),
         Row("grpc-defragment", one_call(
             "Defragment", lambda *_: {}, lambda site, keys, _: site.count(keys) == keys.count, ALL)),
         Row("start-many-keys", flows.restart(ALL)),

@@ -28,14 +28,14 @@ package struct PosixFileSystem: FileSystem, Sendable {
     /// Reads a file that an operator has named, up to its end. Unlike `contents(of:)`, it also
     /// reads files that report no size: pipes, `/dev/stdin` and files below `/proc`.
     ///
-    /// - Throws: also if the file has more than 16 MiB, as an endless device does.
-    package func readToEnd(_ path: String) throws(FileError) -> [UInt8] {
+    /// - Throws: also if the file has more than `bytesMax`, as an endless device does.
+    package func readToEnd(_ path: String, bytesMax: Int = 16 << 20) throws(FileError) -> [UInt8] {
         try attempt("open", path) {
             let file = try FileDescriptor.open(FilePath(path), .readOnly, options: .closeOnExec)
             defer { try? file.close() }
             var content: [UInt8] = []
             var part = [UInt8](repeating: 0, count: 64 << 10)
-            while content.count <= 16 << 20 {
+            while content.count <= bytesMax {
                 let count = try part.withUnsafeMutableBytes { try file.read(into: $0) }
                 if count == 0 { return content }
                 content += part[..<count]

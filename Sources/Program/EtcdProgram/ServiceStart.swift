@@ -21,7 +21,9 @@ struct ServiceStart {
             let file = files.resolved(given), let others = arguments.withoutConfigFile
         else { return nil }
         for service in InstalledService.all().services {
-            guard var own = try? service.variables(readFile: files.readToEnd) else { continue }
+            guard var own = try? service.variables(readFile: { try files.readToEnd($0) }) else {
+                continue
+            }
             let named =
                 service.files + [own["ETCD_CONFIG_FILE"].map(service.resolve)].compactMap(\.self)
             guard named.contains(where: { files.resolved($0) == file }) else { continue }

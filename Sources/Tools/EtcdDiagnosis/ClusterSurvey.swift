@@ -205,7 +205,9 @@ struct ClusterSurvey: Sendable {
         let settled = await readings(found.members)
         try? await Task.sleep(until: min(.now + Self.shortWindow, start + Self.window))
         var after = await readings(found.members)
-        if ContinuousClock.now < start + Self.window, !MetricsReading.showRest(settled, after) {
+        if ContinuousClock.now < start + Self.window,
+            !MetricsReading.showRest(settled, after, now: wallSeconds())
+        {
             try? await Task.sleep(until: start + Self.window)
             after = await readings(found.members)
         }

@@ -42,7 +42,7 @@ package struct InstalledMember {
         func read(_ file: String?, _ service: ServiceUnit?) throws -> MemberSettings {
             try MemberSettings(
                 file: file, service: service, environment: environment,
-                readFile: PosixFileSystem().readToEnd,
+                readFile: { try PosixFileSystem().readToEnd($0) },
                 host: ConfigHost(
                     defaultAddress: HostAddresses.ofDefaultRoute,
                     container: isHost ? nil : MountedFiles()

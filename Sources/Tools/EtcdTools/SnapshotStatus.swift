@@ -26,15 +26,24 @@ struct SnapshotStatus: Sendable, Equatable {
     init(of path: String, timeout: LockTimeout = .none) throws(ToolError) {
         let backend = try DatabaseFile.open(path, timeout: timeout)
         defer { backend.close() }
-        // Counting the keys takes as long as the two other passes, so it runs beside them.
+        // Counting the keys takes as long as the other passes, so it runs beside them.
         let counted = Locked<Result<Int, ToolError>>(.success(0))
         let counting = DispatchGroup()
         DispatchQueue.global().async(group: counting) {
             let result = Result { () throws(ToolError) in try Self.countKeys(in: path) }
             counted.withLock { $0 = result }
         }
-        defer { counting.wait() }
-        let problems = backend.showingProgress("checking") { backend.check() }
+        try ProgressLine.during("checking \(path)", of: 3 * backend.views.inUseBytes) {
+            () throws(ToolError) in
+            defer { counting.wait() }
+            try checkAndHash(backend)
+            try Self.checkDigest(of: path)
+        }
+        totalKeys = try counted.withLock { $0 }.get()
+    }
+
+    private mutating func checkAndHash(_ backend: Backend) throws(ToolError) {
+        let problems = backend.check()
         if !problems.isEmpty {
             throw ToolError(
                 "snapshot file integrity check failed. \(problems.count) errors found.\n"
@@ -43,21 +52,28 @@ struct SnapshotStatus: Sendable, Equatable {
         totalBytes = backend.views.sizeBytes
         var last = Int64(0)
         var records = 0
-        hash = backend.showingProgress("hashing") {
-            backend.views.view().hash { bucket, key in
-                records += 1
-                if bucket == StoreBuckets.key.name, let key = RevisionKey(key) {
-                    last = key.revision.main
-                }
-                return false
+        hash = backend.views.view().hash { bucket, key in
+            records += 1
+            if bucket == StoreBuckets.key.name, let key = RevisionKey(key) {
+                last = key.revision.main
             }
+            return false
         }
         if let corruption = backend.views.corruption { throw ToolError(corruption) }
         revision = last
         totalRecords = records
         version = DatabaseRecords.schemaVersion(in: backend).flatMap { $0 < .etcd36 ? nil : $0 }
-        backend.showingProgress("reading") { counting.wait() }
-        totalKeys = try counted.withLock { $0 }.get()
+    }
+
+    private static func checkDigest(of path: String) throws(ToolError) {
+        do throws(FileError) {
+            guard try SnapshotRestore.hasWrongDigest(path) else { return }
+        } catch {
+            throw ToolError(error)
+        }
+        throw ToolError(
+            "snapshot file integrity check failed. The sha256 at the end of \(path) does not match, "
+                + "so the file has changed since it was saved. Use another backup.")
     }
 
     private static func countKeys(in path: String) throws(ToolError) -> Int {

@@ -30,7 +30,8 @@ import Testing
             let text = random.mixedText()
             let scalars = text.plainCharacters.map(\.scalar)
             #expect(text.isUTF8 == !scalars.contains(nil))
-            #expect(Array(UTF8Text.repaired(text).unicodeScalars) == scalars.map { $0 ?? "\u{FFFD}" })
+            #expect(
+                Array(UTF8Text.repaired(text).unicodeScalars) == scalars.map { $0 ?? "\u{FFFD}" })
             var found: [UInt32] = []
             text.withUnsafeBytes {
                 UTF8Text.split($0, isSpecial: { _ in true }) { _, after in
@@ -67,7 +68,8 @@ import Testing
         var running = CRC32C.Running()
         var expected: UInt32 = 0
         for round in 0..<300 {
-            let part = round % 100 == 50 ? Bytes([UInt8](repeating: 7, count: 60_000)) : random.mixedText()
+            let part =
+                round % 100 == 50 ? Bytes([UInt8](repeating: 7, count: 60_000)) : random.mixedText()
             part.withUnsafeBytes { running.add($0) }
             expected = CRC32C.extend(expected, with: part)
             let value = running.value
@@ -81,17 +83,20 @@ import Testing
         func check<Key: RadixKey>(_ keys: [Key]) {
             var sorted = Array(keys.enumerated())
             let expected = sorted.sorted {
-                $0.element == $1.element ? $0.offset < $1.offset : ($0.element < $1.element) != isDescending
+                $0.element == $1.element
+                    ? $0.offset < $1.offset : ($0.element < $1.element) != isDescending
             }
             sorted.sort(byKey: { $0.element }, isDescending: isDescending)
             #expect(sorted.map(\.offset) == expected.map(\.offset))
         }
         // Long common prefixes, equal keys, and zeros that a shorter key lacks.
-        let stems = (0..<4).map { _ in random.mixedText().prefix(40).array }
+        let stems = [0, 6, 40, 80, 500].map { [UInt8](repeating: 0x61, count: $0) }
         check(
             (0..<count).map { _ in
-                let end = (0..<random.below(10)).map { _ in [0, 0, 1, 0xFF][random.below(4)] as UInt8 }
-                return Bytes(stems[random.below(4)] + end)
+                let end = (0..<random.below(10)).map { _ in
+                    [0, 0, 1, 0xFF][random.below(4)] as UInt8
+                }
+                return Bytes(stems[random.below(5)] + end)
             })
         check((0..<count).map { _ in Int64(bitPattern: random.next()) >> Int64(random.below(64)) })
     }

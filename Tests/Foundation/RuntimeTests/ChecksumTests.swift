@@ -31,7 +31,9 @@ import Testing
     func lanes() {
         var random = RandomSource(seed: 2)
         let bytes = Bytes((0..<100_000).map { _ in UInt8(random.below(256)) })
-        for size in stride(from: 8_192, to: bytes.count, by: 8_192) {
+        for size in [256, 768, 1_024, 1_536, 4_096]
+            + stride(from: 8_192, to: bytes.count, by: 8_192)
+        {
             for count in [size - 1, size, size + 9] {
                 let crc = UInt32(truncatingIfNeeded: random.next())
                 let part = bytes.dropFirst(count % 5).prefix(count)

@@ -3,6 +3,7 @@ its full size."""
 
 import json
 import os
+import subprocess
 
 import pytest
 
@@ -135,3 +136,24 @@ def test_many_keys(start):
     ctl(member, "import", "-", "--yes", data=ctl(member, "export", "--v2", "/many").stdout)
     copied = json.loads(ctl(member, "export", "--prefix", "/many/").stdout)["keys"]
     assert {each["key"]: each["value"] for each in copied} == values
+
+
+@pytest.mark.parametrize("api", [[], ["--v2"]], ids=["v3", "v2"])
+def test_import_from_a_pipe_under_a_rate_limit(start, api):
+    member, count = start(flags=["--rate-limit-per-user", "20"]), 40 if api else 4000
+    values = {f"/limited/{number}": str(number) for number in range(count)}
+    assert f"{count} imported" in ctl(member, "import", *api, "/dev/stdin", "--yes", data=file_of(values)).stdout
+
+
+def test_mirror_under_a_rate_limit(start):
+    source, target = start(), start(flags=["--rate-limit-per-prefix", "/copy/=200"])
+    ctl(source, "import", "-", "--yes", data=file_of({f"/keys/{number}": "v" for number in range(400)}))
+    command = [harness.OURS, "ctl", "--endpoints", source.client, "make-mirror", "--prefix=/keys/",
+               "--dest-prefix=/copy/", target.client]
+    with subprocess.Popen(command) as mirror, Client(target.client) as client:
+        try:
+            harness.eventually(lambda: mirror.poll() is not None or client.get("other").header.revision == 401, 30,
+                               "each key is copied with a revision of its own")
+            assert mirror.poll() is None
+        finally:
+            mirror.kill()

@@ -178,7 +178,7 @@ private final class Pair: Sendable {
 extension RoleBorrowingTests {
     @Test("the WAL is written while its thread hangs in the apply role")
     func standIn() async throws {
-        let (pair, latch, runner) = (Pair(), Latch(), Locked<pthread_t?>(nil))
+        let (pair, latch, hangs) = (Pair(), Latch(), Counter())
         // The first entries may meet the start of the threads.
         try await waitUntil {
             let before = pair.apply.outputs.count
@@ -188,11 +188,11 @@ extension RoleBorrowingTests {
         }
         let applied = try #require(pair.apply.outputs.last)
         pair.write {
-            runner.withLock { $0 = pthread_self() }
+            hangs.add()
             latch.wait()
             return nil
         }
-        try await waitUntil { runner.withLock { $0 != nil } }
+        try await waitUntil { hangs.total == 1 }
         for _ in 0..<3 {
             let written = Locked(false)
             pair.apply.post()

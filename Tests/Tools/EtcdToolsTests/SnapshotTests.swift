@@ -91,6 +91,14 @@ import Testing
         #expect(error?.message.contains("page") == true)
     }
 
+    @Test("The status of a file with a wrong digest is an error, as its restore is")
+    func statusWithWrongDigest() throws {
+        try makeBackup(keys: 5)
+        try place.corrupt(backup, at: try place.bytes(backup).count - 1)
+        let error = #expect(throws: ToolError.self) { try SnapshotStatus(of: backup) }
+        #expect(error?.message.contains("sha256 at the end of \(backup) does not match") == true)
+    }
+
     @Test("A restored directory is a member of the new cluster, with all keys")
     func restored() async throws {
         try makeBackup(keys: 5)

@@ -52,9 +52,7 @@ final class DatabaseStream {
 
     /// Reads the next chunk, unless one is in progress or the client does not accept more.
     private func readNextChunk() {
-        guard !isBusy, !isOver, offset < database.imageBytes, call.isOpen, call.isWritable else {
-            return
-        }
+        guard !isBusy, !isOver, call.isOpen, call.isWritable else { return }
         isBusy = true
         let chunkBytes = min(Self.chunkBytes, call.memory.budget.bufferBytes(for: .responses))
         call.withMemory(chunkBytes, .responses) { self.readChunk(bytes: chunkBytes) }
@@ -105,18 +103,17 @@ final class DatabaseStream {
     }
 
     private func send(_ chunk: Bytes) {
-        let start = offset
-        offset += chunk.count
-        // The next chunk is read while this one is sent.
-        readNextChunk()
-        for position in stride(from: 0, to: chunk.count, by: Self.blobBytes) {
-            let end = min(position + Self.blobBytes, chunk.count)
+        var position = 0
+        while position < chunk.count {
+            let end = min(position + DatabaseStream.blobBytes, chunk.count)
+            offset += end - position
             call.send(
                 SnapshotResponse(
-                    remainingBytes: UInt64(database.imageBytes - start - end),
+                    remainingBytes: UInt64(database.imageBytes - offset),
                     blob: chunk[position..<end], version: version))
+            position = end
         }
-        guard offset >= database.imageBytes else { return }
+        guard offset >= database.imageBytes else { return readNextChunk() }
         isOver = true
         durations.observe(Double((NIODeadline.now() - began).nanoseconds) / 1e9)
         call.send(SnapshotResponse(blob: Bytes(Array(digest.finalize())), version: version))

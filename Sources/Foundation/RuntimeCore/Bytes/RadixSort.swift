@@ -46,6 +46,8 @@ extension Array {
                 }
             } continues: {
                 Key.continues(after: $0 ^ mask)
+            } precedes: { [elements] in
+                key(elements[isDescending ? $1 : $0]) < key(elements[isDescending ? $0 : $1])
             }
             // Follows each cycle of the order. Copying the elements would count their references.
             for start in order.indices {
@@ -90,24 +92,32 @@ package enum RadixSort {
     typealias Items = UnsafeMutableBufferPointer<Item>
 
     package static var bytesPerElement: Int { 2 * MemoryLayout<Item>.stride }
+    /// Values that are equal in this many words are compared, which passes long runs faster.
+    private static var levelsMax: Int { 12 }
     /// Up to this many items are sorted by insertion.
     private static var fewItems: Int { 24 }
 
     /// Returns the positions `0..<count` in the order of their words.
     ///
-    /// - Parameter load: gives some items their words of a level.
+    /// - Parameters:
+    ///   - load: gives some items their words of a level.
+    ///   - precedes: compares the elements at two positions.
     @usableFromInline
     static func order(
-        count: Int, load: (Items, _ level: Int) -> Void, continues: (UInt64) -> Bool
+        count: Int, load: (Items, _ level: Int) -> Void, continues: (UInt64) -> Bool,
+        precedes: (Int, Int) -> Bool
     ) -> [Item] {
         var result = (0..<count).map { Item(word: 0, position: $0) }
         let spare = Items.allocate(capacity: count)
         defer { spare.deallocate() }
         result.withUnsafeMutableBufferPointer { all in
-            // Long equal values have too many levels for recursion.
             var open = [(range: 0..<count, level: 0)]
             while let (range, level) = open.popLast() {
-                let items = Items(rebasing: all[range])
+                var items = Items(rebasing: all[range])
+                guard level < levelsMax else {
+                    items.sort { precedes($0.position, $1.position) }
+                    continue
+                }
                 load(items, level)
                 sort(items, spare: spare)
                 var start = range.lowerBound

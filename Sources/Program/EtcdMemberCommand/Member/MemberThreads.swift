@@ -27,7 +27,7 @@ struct MemberThreads: Sendable {
     let coldReads = ThreadPool(name: "coldReads", threadsMax: max(16, computingThreadsMax))
     /// Runs the fsync of each database commit.
     let syncs = ThreadPool(name: "syncs", threadsMax: 1)
-    /// Reads entries for followers from the WAL.
+    /// Reads entries for followers from the WAL, and is the stand-in of `ApplyBorrowing`.
     let walReads = ThreadPool(name: "walReads", threadsMax: 1)
     /// Measures the free disk space, and checks the password of `--join-user`.
     let checks = ThreadPool(name: "checks", threadsMax: 1)

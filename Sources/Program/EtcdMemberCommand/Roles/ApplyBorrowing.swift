@@ -5,7 +5,8 @@ import RuntimePosix
 import Synchronization
 
 /// Decides which thread runs the apply role and the WAL role. While the WAL's thread has borrowed
-/// the apply role, a stand-in runs the WAL role, so that neither role ever waits for the other.
+/// the apply role, a stand-in runs the WAL role for each post, so that no write waits for the apply
+/// role. Only the timers of the WAL role do.
 final class ApplyBorrowing: Sendable {
     /// What the roles have to do.
     enum Work {

@@ -3,21 +3,19 @@
 import EtcdProto
 package import Raft
 package import RuntimeCore
-package import Synchronization
+import Synchronization
 
 /// A queue with many writers and one reader. Thread-safe.
-@usableFromInline
 package final class Mailbox<Message: Sendable>: Port {
-    @usableFromInline
-    struct Content {
-        @usableFromInline var messages: [Message] = []
+    private struct Content {
+        var messages: [Message] = []
         var wakeReader: (@Sendable () -> Void)?
     }
 
     private let capacity: Int
-    @usableFromInline let content = Locked(Content())
+    private let content = Locked(Content())
     /// Whether `content` has messages; written under its lock, read without.
-    @usableFromInline let hasMail = Atomic(false)
+    private let hasMail = Atomic(false)
 
     /// Creates an empty queue.
     ///
@@ -61,7 +59,6 @@ package final class Mailbox<Message: Sendable>: Port {
 
     /// Moves the oldest messages, up to `limit`, into an empty array. The queue takes over the
     /// storage of that array in exchange, to avoid an allocation.
-    @inlinable
     package func drain(into empty: inout [Message], limit: Int = .max) {
         content.withLock { content in
             swap(&content.messages, &empty)

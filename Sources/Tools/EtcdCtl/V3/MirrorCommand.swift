@@ -162,10 +162,10 @@ enum MirrorCommand {
         }
 
         /// Writes different keys, many at a time, so that the destination shares its fsyncs. As
-        /// with etcdctl, each key gets a revision of its own.
+        /// with etcdctl, each key gets a revision of its own, but not always in the order of keys.
         private func put(_ pairs: KeyValueList, ended: () -> Void) async throws(GRPCStatus) {
-            let failure = await Concurrently.forEach(
-                pairs, weight: { 1 + $0.value.count / bytesPerPut }, weightMax: putsMax
+            let failure = await Concurrently(weightMax: putsMax).forEach(
+                pairs, weight: { 1 + $0.value.count / bytesPerPut }
             ) { pair async throws(GRPCStatus) in
                 try await destination.call(
                     PutRequest(key: names.converted(pair.key), value: pair.value), until: nil)

@@ -1,6 +1,9 @@
 //  Rules about wasteful behavior of clients, and about failed and slow requests.
 
 extension Diagnosis {
+    /// Fewer watches than these are no leak.
+    static let leakedWatchesMin: Double = 1_000
+
     /// A shell command that lists the connections of clients.
     private static let connections = "ss -Htn state established '( sport = :2379 )'"
 
@@ -40,7 +43,7 @@ extension Diagnosis {
             guard let metrics = member.metrics,
                 let watches = metrics.value("etcd_debugging_mvcc_watcher_total"),
                 let streams = metrics.value("etcd_debugging_mvcc_watch_stream_total"),
-                watches >= 1_000, watches >= 100 * streams
+                watches >= leakedWatchesMin, watches >= 100 * streams
             else { return nil }
             let growth = Int(metrics.rate("etcd_debugging_mvcc_watcher_total"))
             let evidence = "\(Int(watches)) watches on \(counted(Int(streams), "stream"))"

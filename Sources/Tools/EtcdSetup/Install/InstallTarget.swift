@@ -69,7 +69,9 @@ struct InstallTarget {
 
     /// Returns the variables with which the member would start now.
     func variables() throws -> [String: String] {
-        if let service { return try service.variables(readFile: PosixFileSystem().readToEnd) }
+        if let service {
+            return try service.variables(readFile: { try PosixFileSystem().readToEnd($0) })
+        }
         return try document().values
     }
 

@@ -139,11 +139,7 @@ struct SnapshotRestore {
             let file = try files.open(part, .readWrite, permissions: 0o600)
             defer { file.close() }
             let size = try file.size()
-            var digest = SHA256()
-            for offset in stride(from: 0, to: size, by: Self.chunkBytes) {
-                digest.update(data: try file.read(at: offset, count: Self.chunkBytes))
-            }
-            try file.write(Array(digest.finalize()), at: size)
+            try file.write(try Self.digest(of: file, upTo: size), at: size)
             try file.sync()
             try files.rename(part, to: path)
             try files.syncDirectory(parentPath(of: path))
@@ -307,6 +303,23 @@ struct SnapshotRestore {
         }
         try output.sync()
         return hasDigest
+    }
+
+    private static func digest(of file: any File, upTo end: Int) throws(FileError) -> [UInt8] {
+        var digest = SHA256()
+        for offset in stride(from: 0, to: end, by: chunkBytes) {
+            digest.update(data: try file.read(at: offset, count: min(chunkBytes, end - offset)))
+        }
+        return Array(digest.finalize())
+    }
+
+    /// Returns whether a file ends with a digest that is not that of its content.
+    static func hasWrongDigest(_ path: String) throws(FileError) -> Bool {
+        let file = try PosixFileSystem().open(path, .read, permissions: 0o600)
+        defer { file.close() }
+        let end = try file.size() - digestBytes
+        guard end % sectorBytes == 0 else { return false }
+        return try digest(of: file, upTo: end) != file.read(at: end, count: digestBytes)
     }
 
     /// The scheduled backups in the directory of the source file.

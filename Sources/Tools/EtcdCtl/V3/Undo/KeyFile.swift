@@ -140,13 +140,18 @@ extension KeyFile {
         self.attempt = attempt
     }
 
+    /// The size of the largest file, which also ends the reading of an endless device.
+    private static let bytesMax = 4 << 30
+
     /// Reads a file.
     ///
     /// - Parameter path: `-` for standard input.
     init(path: String) throws(ToolError) {
         let content: [UInt8]
         do throws(FileError) {
-            content = path == "-" ? ToolInput.all() : try PosixFileSystem().contents(of: path)
+            content =
+                path == "-"
+                ? ToolInput.all() : try PosixFileSystem().readToEnd(path, bytesMax: Self.bytesMax)
         } catch {
             throw ToolError(error.description)
         }

@@ -45,9 +45,8 @@ struct V3UndoKeys: UndoKeys {
     static let batchBytes = 512 << 10
     /// The maximum number of keys in one transaction: the default of `--max-txn-ops`.
     static let batchCount = 128
-    /// Many changes are divided into parts of this size, of which a few are written at once. The
-    /// client then prepares one transaction while the cluster stores another.
-    private static let (partCount, partsMax) = (8 * batchCount, 4)
+    /// With a few transactions in flight, the client prepares one while the cluster stores another.
+    private static let transactionsMax = 4
 
     let context: CommandContext
     let range: RangeRequest
@@ -155,7 +154,9 @@ struct V3UndoKeys: UndoKeys {
         defer { progress.finish() }
         var pairs: [Bytes: KeyValue] = [:]
         while true {
-            let page = try await context.cluster.call(request, until: context.settings.newDeadline)
+            let page = try await Concurrently.one { [request] () async throws(GRPCStatus) in
+                try await context.cluster.call(request, until: context.settings.newDeadline)
+            }
             if request.revision == 0 { request.revision = page.header?.revision ?? 0 }
             progress.advance(to: pairs.count, of: pairs.count + Int(page.count))
             pairs.reserveCapacity(pairs.count + Int(page.count))
@@ -172,27 +173,39 @@ struct V3UndoKeys: UndoKeys {
     func write(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
         async throws(ToolError)
     {
-        let parts = stride(from: 0, to: changes.count, by: Self.partCount).map {
-            changes[$0...].prefix(Self.partCount)
+        var batches: [ArraySlice<UndoChange>] = []
+        while case let start = batches.last?.endIndex ?? 0, start < changes.count {
+            batches.append(Self.batch(at: changes[start...].prefix(Self.batchCount)))
         }
-        // A part reports its outcomes even if it has failed in the middle.
-        var failure: ToolError?
-        let waiting = parts.lazy.prefix { _ in failure == nil }
-        _ = await Concurrently.forEach(waiting, weightMax: Self.partsMax) { part async in
-            var outcomes: [(UndoChange, UndoOutcome)] = []
-            do throws(ToolError) {
-                try await writeInTurn(part) { outcomes.append(($0, $1)) }
-                return (outcomes, ToolError?.none)
-            } catch {
-                return (outcomes, error)
-            }
-        } ended: { _, result in
-            result.0.forEach(ended)
-            failure = failure ?? result.1
+        var written: Set<Int> = []
+        // Together, the transactions in flight are no larger than one may be.
+        let failure = await Concurrently(weightMax: Self.batchBytes).forEach(batches) { batch in
+            max(batch.reduce(0) { $0 + $1.requestBytes }, Self.batchBytes / Self.transactionsMax)
+        } work: { batch async throws(GRPCStatus) in
+            try await commit(Array(batch))
+        } ended: { batch, results in
+            written.insert(batch.startIndex)
+            for (change, isDone) in results { ended(change, isDone ? .restored : .conflict) }
         }
-        if let failure { throw failure }
+        guard let failure else { return }
+        guard failure.code == .permissionDenied || failure.mayMeanLowerLimits else {
+            throw ToolError(failure)
+        }
+        let rest = batches.filter { !written.contains($0.startIndex) }.joined()
+        try await writeInTurn(ArraySlice(rest), ended: ended)
     }
 
+    /// Returns the first changes, as many as fit into a transaction.
+    private static func batch(at changes: ArraySlice<UndoChange>) -> ArraySlice<UndoChange> {
+        var bytes = 0
+        let count = changes.prefix {
+            bytes += $0.requestBytes
+            return bytes <= batchBytes
+        }.count
+        return changes.prefix(max(1, count))
+    }
+
+    /// Writes one transaction at a time, and divides those that the cluster refuses.
     private func writeInTurn(
         _ changes: ArraySlice<UndoChange>, ended: (UndoChange, UndoOutcome) -> Void
     ) async throws(ToolError) {
@@ -200,13 +213,7 @@ struct V3UndoKeys: UndoKeys {
         var countMax = Self.batchCount
         var count = countMax
         while !rest.isEmpty {
-            var batch: [UndoChange] = []
-            var bytes = 0
-            for change in rest.prefix(count) {
-                bytes += 3 * change.key.count + (change.value?.count ?? 0)
-                if bytes > Self.batchBytes, !batch.isEmpty { break }
-                batch.append(change)
-            }
+            let batch = Array(Self.batch(at: rest.prefix(count)))
             do throws(GRPCStatus) {
                 for (change, isDone) in try await commit(batch) {
                     ended(change, isDone ? .restored : .conflict)
@@ -215,18 +222,12 @@ struct V3UndoKeys: UndoKeys {
                 count = min(2 * count, countMax)
             } catch {
                 count = max(1, batch.count / 2)
-                let isTooLarge =
-                    error.message.hasSuffix("request is too large")
-                    || error.message.contains("larger than max")
                 if error.code == .permissionDenied {
                     if batch.count == 1 { ended(rest.removeFirst(), .denied) }
-                } else if isTooLarge, batch.count == 1 {
+                } else if error.isTooLarge, batch.count == 1 {
                     let reason = "with the check for newer changes, it exceeds --max-request-bytes"
                     ended(rest.removeFirst(), .impossible(reason: reason))
-                } else if isTooLarge || error.isLostResponse || error.code == .invalidArgument,
-                    batch.count > 1
-                {
-                    // The cluster has lower limits than the default ones.
+                } else if error.mayMeanLowerLimits, batch.count > 1 {
                     countMax = count
                 } else {
                     throw ToolError(error)
@@ -299,5 +300,21 @@ struct V3UndoKeys: UndoKeys {
             }
         }
         return request
+    }
+}
+
+extension UndoChange {
+    /// The size in a transaction that compares the key, and writes or reads it.
+    fileprivate var requestBytes: Int { 3 * key.count + (value?.count ?? 0) }
+}
+
+extension GRPCStatus {
+    fileprivate var isTooLarge: Bool {
+        message.hasSuffix("request is too large") || message.contains("larger than max")
+    }
+
+    /// Whether the cluster may have lower limits for a transaction than the default ones.
+    fileprivate var mayMeanLowerLimits: Bool {
+        isTooLarge || isLostResponse || code == .invalidArgument
     }
 }

@@ -242,9 +242,8 @@ struct V2UndoKeys: UndoKeys {
     private func writeKeys(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
         async throws(ToolError)
     {
-        let failure = await Concurrently.forEach(
+        let failure = await Concurrently(weightMax: concurrentWrites).forEach(
             changes, weight: { 1 + ($0.value?.count ?? 0) / Self.bytesPerWrite },
-            weightMax: concurrentWrites,
             work: { change async throws(ToolError) in try await write(change) }, ended: ended)
         if let failure { throw failure }
     }
