@@ -77,8 +77,8 @@ extension CommandContext {
         }
     }
 
-    /// Reads single keys, and calls `found` for each that exists. Needs no permission for the keys
-    /// between them.
+    /// Reads single keys, and calls `found` for each that exists, in any order and perhaps twice.
+    /// Needs no permission for the keys between them.
     ///
     /// - Parameter revision: 0 for the newest one.
     /// - Returns: the revision of the cluster at the last read; 0 if there are no keys.
@@ -86,27 +86,29 @@ extension CommandContext {
         async throws(GRPCStatus) -> Int64
     {
         var newest: Int64 = 0
-        var rest = keys[...]
         var count = V3UndoKeys.batchCount
-        while !rest.isEmpty {
-            var request = TxnRequest()
-            request.success = rest.prefix(count).map {
-                RequestOp(request: .range(RangeRequest(key: $0, revision: revision)))
+        while true {
+            let batches = stride(from: 0, to: keys.count, by: count).map {
+                keys[$0...].prefix(count)
             }
-            do throws(GRPCStatus) {
-                let response = try await cluster.call(
-                    request, until: settings.newDeadline, isIdempotent: true)
+            let failure = await Concurrently(weightMax: 2).forEach(batches) {
+                batch async throws(GRPCStatus) in
+                let reads = batch.map {
+                    RequestOp(request: .range(RangeRequest(key: $0, revision: revision)))
+                }
+                return try await cluster.call(
+                    TxnRequest(success: reads), until: settings.newDeadline, isIdempotent: true)
+            } ended: { _, response in
                 for case .range(let range)? in response.responses.map(\.response) {
                     for pair in range.kvs { found(pair) }
                 }
-                newest = response.header?.revision ?? 0
-                rest = rest.dropFirst(count)
-            } catch {
-                guard error.code == .invalidArgument, count > 1 else { throw error }
-                count /= 2
+                newest = max(newest, response.header?.revision ?? 0)
             }
+            guard let failure else { return newest }
+            // The cluster may permit fewer operations in a transaction.
+            guard failure.code == .invalidArgument, count > 1 else { throw failure }
+            count /= 2
         }
-        return newest
     }
 
     /// Returns a line that suggests `--prefix`, if a single key was probably meant as a prefix: it
