@@ -161,7 +161,8 @@ package enum ProtobufJSON {
                     let word = bytes.loadUnaligned(fromByteOffset: read, as: UInt32.self).bigEndian
                     output.storeBytes(
                         of: digits(word).littleEndian, toByteOffset: place, as: UInt32.self)
-                    (read, place) = (read &+ 3, place &+ 4)
+                    read &+= 3
+                    place &+= 4
                 }
                 guard read < bytes.count else { return }
                 let rest = UnsafeRawBufferPointer(rebasing: bytes[read...])
@@ -226,9 +227,11 @@ package enum ProtobufJSON {
                     bytes[written] = a << 2 | b >> 4
                     bytes[written &+ 1] = b << 4 | c >> 2
                     bytes[written &+ 2] = c << 6 | d
-                    (position, written) = (position &+ 4, written &+ 3)
+                    position &+= 4
+                    written &+= 3
                 }
-                (read, count) = (position, written)
+                read = position
+                count = written
             }
         }
         return (bytes, read)

@@ -72,8 +72,8 @@ struct SnapshotStatus: Sendable, Equatable {
             throw ToolError(error)
         }
         throw ToolError(
-            "snapshot file integrity check failed. The sha256 at the end of \(path) does not match, "
-                + "so the file has changed since it was saved. Use another backup.")
+            "snapshot file integrity check failed. The sha256 at the end of \(path) does not "
+                + "match, so the file has changed since it was saved. Use another backup.")
     }
 
     private static func countKeys(in path: String) throws(ToolError) -> Int {

@@ -63,7 +63,9 @@ import Testing
         var random = RandomSource(seed: 3)
         for _ in 0..<600 {
             var text = [0x22] + plainEscape(random.mixedText(), invalid: .kept) + [0x22, 0x20]
-            if random.oneIn(2) { text[random.below(text.count)] = [0x22, 0x5C, 0x1F][random.below(3)] }
+            if random.oneIn(2) {
+                text[random.below(text.count)] = [0x22, 0x5C, 0x1F][random.below(3)]
+            }
             let expected = Result { () throws(JSONScanner.Failure) -> Int? in
                 var scanner = JSONScanner()
                 for (position, byte) in text.enumerated() {

@@ -44,7 +44,8 @@ struct TreeTests {
         for round in 0..<200 {
             let value = random.mixedText()
             _ = try store.set(
-                path, isDirectory: false, value: value, expiration: nil, refresh: false, now: time(0))
+                path, isDirectory: false, value: value, expiration: nil, refresh: false,
+                now: time(0))
             let ascii = Bytes((path.array + value.array).filter { $0 < 0x80 })
             #expect(store.checksum == CRC32C.checksum(Bytes("/1")) &+ CRC32C.checksum(ascii))
             if round % 7 == 0 { try store.put("/\"é", expires: time(9), refresh: true) }

@@ -5,7 +5,8 @@ package import RuntimeCore
 extension RandomSource {
     private static let pieces: [[UInt8]] =
         [
-            "\"", "\\", "<", ">", "&", "%", "+", "/", " ", "\n", "\t", "\0", "\u{7F}", "é", "\u{80}",
+            "\"", "\\", "<", ">", "&", "%", "+", "/", " ", "\n", "\t", "\0", "\u{7F}", "é",
+            "\u{80}",
             "\u{A0}", "\u{7FF}", "\u{800}", "配置", "\u{4DFF}", "\u{9FFF}", "“", "\u{2027}",
             "\u{2028}", "\u{2029}", "\u{D7FF}", "\u{E000}", "\u{FFFD}", "😀", "\u{10FFFF}",
         ].map { Array($0.utf8) }

@@ -89,7 +89,8 @@ extension CRC32C {
         package mutating func add(_ part: UnsafeRawBufferPointer) {
             guard let start = part.baseAddress else { return }
             if part.count > Self.bufferBytes &- used {
-                (crc, used) = (extend(value, with: part), 0)
+                crc = extend(value, with: part)
+                used = 0
             } else {
                 (buffer + used).copyMemory(from: start, byteCount: part.count)
                 used &+= part.count
@@ -128,7 +129,8 @@ extension CRC32C {
                 laneTable.withUnsafeBufferPointer { table in
                     func skipLane(_ register: UInt32) -> UInt32 {
                         table[Int(register & 0xFF)] ^ table[256 + Int(register >> 8 & 0xFF)]
-                            ^ table[512 + Int(register >> 16 & 0xFF)] ^ table[768 + Int(register >> 24)]
+                            ^ table[512 + Int(register >> 16 & 0xFF)]
+                            ^ table[768 + Int(register >> 24)]
                     }
                     while rest >= 3 * laneBytes {
                         let lanes = crc32c_advance_lanes(register, next, laneBytes)

@@ -146,7 +146,11 @@ package enum RadixSort {
         ends.withUnsafeMutableBufferPointer { ends in
             for item in items { ends[digit(item)] &+= 1 }
             var sum = 0
-            for place in ends.indices { (ends[place], sum) = (sum, sum &+ ends[place]) }
+            for place in ends.indices {
+                let count = ends[place]
+                ends[place] = sum
+                sum &+= count
+            }
             for item in items {
                 spare.initializeElement(at: ends[digit(item)], to: item)
                 ends[digit(item)] &+= 1

@@ -17,10 +17,13 @@ import Testing
         var (rest, decoded) = (text[...], [UInt8]())
         while let byte = rest.first {
             let part = rest.prefix(byte == 0x25 ? 3 : 1)
-            let digits = part.dropFirst().compactMap { UInt8(String(Unicode.Scalar($0)), radix: 16) }
+            let digits = part.dropFirst().compactMap {
+                UInt8(String(Unicode.Scalar($0)), radix: 16)
+            }
             if byte == 0x25, digits.count < 2 { return .failure(.escape(part)) }
             decoded.append(
-                byte == 0x25 ? digits[0] * 16 + digits[1] : byte == 0x2B && plusIsSpace ? 0x20 : byte)
+                byte == 0x25
+                    ? digits[0] * 16 + digits[1] : byte == 0x2B && plusIsSpace ? 0x20 : byte)
             rest = rest.dropFirst(part.count)
         }
         return .success(Bytes(decoded))
@@ -28,7 +31,8 @@ import Testing
 
     @Test func encoding() {
         var random = RandomSource(seed: 1)
-        let unreserved = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~".utf8)
+        let unreserved = Set(
+            "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~".utf8)
         let ofPaths = unreserved.union("$&+,/:;=@".utf8)
         for _ in 0..<200 {
             let text = random.mixedText()
