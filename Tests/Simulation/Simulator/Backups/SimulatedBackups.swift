@@ -90,8 +90,8 @@ final class SimulatedBackups {
                 if random.oneIn(15) { try archive.checkRestore(in: store, cluster, &random) }
             }
             if cluster.isHealed {
-                store.capacity = .max
                 healedAt = healedAt ?? now
+                limitHealedStore()
             } else {
                 strike()
             }
@@ -167,9 +167,7 @@ final class SimulatedBackups {
     private func strike() {
         switch random.below(40) {
         case 0 where plan.fails: failsUntil = now + UInt64(random.below(3_000_000_000))
-        case 1 where plan.fills, 2 where plan.fills:
-            cluster.trace.add(now, nil, "the store fills up")
-            store.capacity = store.usedBytes + random.below(SimulatedStore.fileBytes)
+        case 1 where plan.fills, 2 where plan.fills: fillStore()
         case 3: store.capacity = .max
         case 4 where plan.corrupts, 5 where plan.corrupts:
             let own = store.present.filter { $0.savedAt > 0 }.suffix(3)
@@ -183,6 +181,20 @@ final class SimulatedBackups {
             cluster.after(2_000_000_000) { member.clock.jump(by: -jump) }
         default: break
         }
+    }
+
+    /// Keeps the store full for some seconds after the other faults. A member deletes backups early
+    /// only if it has run for two intervals and the store has more than two, which is rare before.
+    private func limitHealedStore() {
+        guard plan.fills, let healedAt, now < healedAt + 4_000_000_000,
+            store.present.count(where: { $0.savedAt > 0 }) > 2
+        else { return store.capacity = .max }
+        if store.capacity == .max { fillStore() }
+    }
+
+    private func fillStore() {
+        cluster.trace.add(now, nil, "the store fills up")
+        store.capacity = store.usedBytes + random.below(SimulatedStore.fileBytes)
     }
 
     /// Changes, truncates or deletes a file.
