@@ -139,7 +139,7 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
         execute(path, arguments, variables);
     }
     // This process leaves that group for a new one, which needs the ID of another process.
-    pid_t spare = fork();
+    pid_t spare = vfork();
     if (spare == 0) _exit(0);
     if (spare < 0 || setpgid(spare, spare) < 0 || setpgid(0, spare) < 0) report(-errno);
     job.terminal = open("/dev/tty", O_RDONLY | O_NONBLOCK);

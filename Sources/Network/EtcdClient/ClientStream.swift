@@ -12,9 +12,12 @@ class Inbox<Element: Sendable> {
     private let loop: any EventLoop
     private var elements: ArraySlice<Element> = []
     private var status: GRPCStatus?
-    private var waiter: EventLoopPromise<Element?>?
+    private var waiter: EventLoopPromise<ArraySlice<Element>>?
 
     init(loop: any EventLoop) { self.loop = loop }
+
+    /// How many elements the task takes at once, to save changes of thread.
+    var batchMax: Int { 1 }
 
     /// Called when the task has taken the last element that was kept.
     func drained() {}
@@ -31,7 +34,7 @@ class Inbox<Element: Sendable> {
             elements.append(element)
             return true
         }
-        waiter.succeed(element)
+        waiter.succeed([element])
         return false
     }
 
@@ -42,22 +45,24 @@ class Inbox<Element: Sendable> {
         if let waiter = waiter.take() { next().cascade(to: waiter) }
     }
 
-    /// Returns the next element, or `nil` after the last one if the status is `ok`. Allows one
+    /// Returns the next elements, or none after the last one if the status is `ok`. Allows one
     /// pending call at a time.
-    final func next() -> EventLoopFuture<Element?> {
+    final func next() -> EventLoopFuture<ArraySlice<Element>> {
         precondition(waiter == nil, "two readers of one stream")
-        if let element = elements.popFirst() {
+        if !elements.isEmpty {
+            let batch = Array(elements.prefix(batchMax))
+            elements.removeFirst(batch.count)
             if elements.isEmpty {
                 elements = []
                 drained()
             }
-            return loop.makeSucceededFuture(element)
+            return loop.makeSucceededFuture(batch[...])
         }
         if let status {
             return status.code == .ok
-                ? loop.makeSucceededFuture(nil) : loop.makeFailedFuture(status)
+                ? loop.makeSucceededFuture([]) : loop.makeFailedFuture(status)
         }
-        let promise = loop.makePromise(of: Element?.self)
+        let promise = loop.makePromise(of: ArraySlice<Element>.self)
         waiter = promise
         return promise.futureResult
     }
@@ -76,6 +81,8 @@ package final class ClientStream<Response: ProtobufMessage>: AsyncSequence, Send
     }
 
     private let inbox: NIOLoopBoundBox<Inbox<Response>?>
+    /// The responses that have left the inbox, and that the reader has not seen yet.
+    private let taken = Locked<ArraySlice<Response>>([])
 
     /// - Parameter start: runs on `loop`, before anything else that concerns this stream.
     init(loop: any EventLoop, start: @escaping @Sendable () -> Inbox<Response>) {
@@ -89,6 +96,21 @@ package final class ClientStream<Response: ProtobufMessage>: AsyncSequence, Send
 
     /// Returns the next response, or `nil` after a regular end.
     package func next() async throws(GRPCStatus) -> Response? {
+        if let response = taken.withLock({ Self.takeFirst(&$0) }) { return response }
+        let batch = try await nextBatch()
+        return taken.withLock { taken in
+            taken = batch
+            return Self.takeFirst(&taken)
+        }
+    }
+
+    /// Unlike `popFirst` alone, releases the batch with its last response.
+    private static func takeFirst(_ batch: inout ArraySlice<Response>) -> Response? {
+        defer { if batch.isEmpty { batch = [] } }
+        return batch.popFirst()
+    }
+
+    private func nextBatch() async throws(GRPCStatus) -> ArraySlice<Response> {
         let loop = inbox.eventLoop
         do {
             return try await withTaskCancellationHandler {
@@ -119,6 +141,8 @@ package final class ClientStream<Response: ProtobufMessage>: AsyncSequence, Send
 /// The queue of a call's responses. While it is not empty, flow control stops the server.
 final class CallInbox<Response: ProtobufMessage>: Inbox<Response>, GRPCClientCallDelegate {
     var call: ClusterCall?
+
+    override var batchMax: Int { 32 }
 
     override func drained() { call?.resume() }
 

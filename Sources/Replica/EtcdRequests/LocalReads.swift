@@ -61,6 +61,9 @@ package final class LocalReads: Sendable {
         }
     }
 
+    /// Whether the apply role waits for messages.
+    package var isApplyIdle: Bool { apply.isIdle }
+
     /// Requests the reply `.barrier` once this member has applied `index`. The apply role sends it,
     /// even if the index is applied already.
     package func awaitApplied(_ index: LogIndex, address: ReplyAddress) -> Result<

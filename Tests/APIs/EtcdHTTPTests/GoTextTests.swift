@@ -1,5 +1,6 @@
 //  Numbers in Go's format.
 
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -16,5 +17,19 @@ import Testing
     @Test(arguments: numbers)
     func writesNumbers(value: Double, text: String) {
         #expect(GoText.number(value) == text)
+    }
+
+    @Test func keepsEachValueAndHasAnExponentOnlyOutsideGosRange() {
+        var random = RandomSource(seed: 1)
+        for _ in 0..<20_000 {
+            let value = Double(
+                sign: Bool.random(using: &random) ? .plus : .minus,
+                exponent: .random(in: -40...80, using: &random),
+                significand: .random(in: 1..<2, using: &random))
+            let text = GoText.number(value)
+            #expect(Double(text) == value)
+            #expect(text.contains("e") == !(1e-6..<1e21).contains(abs(value)))
+            #expect(!text.hasSuffix(".0") && !text.contains("e-0"))
+        }
     }
 }

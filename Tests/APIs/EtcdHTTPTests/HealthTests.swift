@@ -32,6 +32,19 @@ import struct NIOHTTP1.HTTPHeaders
     }
 
     @Test(arguments: ["/health", "/readyz"])
+    func doesNotWakeAnIdleApplyRole(path: String) {
+        let fixture = Fixture()
+        fixture.apply.isIdle = true
+        let good = fixture.send("GET", path)
+        #expect(good.status == nil)
+        fixture.reply(.barrier)
+        #expect(good.status == 200 && fixture.apply.messages.isEmpty)
+        let bad = fixture.send("GET", path)
+        fixture.reply(.failed(.timeout))
+        #expect(bad.status == 503)
+    }
+
+    @Test(arguments: ["/health", "/readyz"])
     func failsIfTheApplyRoleHangsWhileNoEntryWaits(path: String) {
         let fixture = Fixture()
         let response = fixture.send("GET", path)

@@ -67,6 +67,27 @@ struct ThreadTests {
         }
     }
 
+    @Test("a mailbox is idle only while no message waits and its role is between two runs")
+    func idleness() {
+        let mailbox = Mailbox<Int>(capacity: 1)
+        let (began, mayEnd) = (Latch(), Latch())
+        let thread = makeThread(for: mailbox) {
+            Echo()
+        } route: { _ in
+            began.open()
+            mayEnd.wait()
+        }
+        #expect(!mailbox.isIdle)
+        thread.start()
+        #expect(mailbox.post(1))
+        began.wait()
+        #expect(mailbox.isEmpty && !mailbox.isIdle)
+        mayEnd.open()
+        thread.stop()
+        #expect(mailbox.isIdle)
+        #expect(mailbox.post(2) && !mailbox.isIdle)
+    }
+
     @Test("a thread that is stopped processes the earlier messages, and no later ones")
     func stops() {
         let seen = Locked<[Int]>([])

@@ -23,8 +23,14 @@ package final class ManualPool: BackgroundPool {
 /// Keeps the messages for a role.
 package final class RecordingPort<Message: Sendable>: Port {
     private let state = Locked<(messages: [Message], capacity: Int)>(([], .max))
+    private let idleness = Locked(false)
 
     package init() {}
+
+    package var isIdle: Bool {
+        get { idleness.withLock { $0 } }
+        set { idleness.withLock { $0 = newValue } }
+    }
 
     /// With this many messages the port rejects further ones.
     package var capacity: Int {

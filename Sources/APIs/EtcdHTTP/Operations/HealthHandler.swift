@@ -140,12 +140,12 @@ struct HealthHandler: Sendable {
     private var localReadFault: ServerError? { handler.status.isStopping ? .stopped : nil }
 
     /// Waits for a ReadIndex round, as a linearizable read does, and then for the apply role to
-    /// respond. The second step is needed because reads may succeed while the apply role hangs, but
-    /// watches and the expiry of leases do not. Passes `nil` to `finish` for success.
+    /// respond, unless it is idle. Reads may succeed while the apply role hangs, but watches and
+    /// the expiry of leases do not. Passes `nil` to `finish` for success.
     private func passBarrier(_ exchange: Exchange, _ finish: @escaping (ServerError?) -> Void) {
         if handler.status.isOutvoted { return finish(.outvoted) }
         awaitBarrier(exchange, handler.reads.linearizableBarrier) { failure in
-            if let failure { return finish(failure) }
+            if failure != nil || handler.reads.isApplyIdle { return finish(failure) }
             self.awaitBarrier(exchange, { handler.reads.awaitApplied(0, address: $0) }, finish)
         }
     }

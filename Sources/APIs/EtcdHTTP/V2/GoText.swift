@@ -5,37 +5,18 @@ enum GoText {
     /// only below 1e-6 and from 1e21 on. Infinities and NaN, which JSON cannot express, become 0.
     static func number(_ value: Double) -> String {
         if !value.isFinite || value == 0 { return "0" }
+        // Swift writes the same digits, but has an exponent below 1e-4 and above 2^53.
+        let text = value.description
+        guard let mark = text.utf8.lastIndex(of: UInt8(ascii: "e")),
+            let exponent = Int(text[mark...].dropFirst())
+        else { return text.hasSuffix(".0") ? String(text.dropLast(2)) : text }
+        if exponent < -6 { return "\(text[..<mark])e\(exponent)" }
+        if exponent >= 21 { return text }
         let sign = value < 0 ? "-" : ""
-        let (digits, exponent) = decimalParts(abs(value))
-        let text = String(decoding: digits, as: UTF8.self)
-        if abs(value) < 1e-6 || abs(value) >= 1e21 {
-            let tail = digits.count > 1 ? "." + text.dropFirst() : ""
-            let mark = exponent < 0 ? "e-" : "e+"
-            return "\(sign)\(text.prefix(1))\(tail)\(mark)\(abs(exponent))"
-        }
+        let digits = text[..<mark].filter(\.isNumber)
         if exponent < 0 {
-            return sign + "0." + String(repeating: "0", count: -exponent - 1) + text
+            return sign + "0." + String(repeating: "0", count: -exponent - 1) + digits
         }
-        if digits.count <= exponent + 1 {
-            return sign + text + String(repeating: "0", count: exponent + 1 - digits.count)
-        }
-        return sign + text.prefix(exponent + 1) + "." + text.dropFirst(exponent + 1)
-    }
-
-    /// The shortest significant digits, and the decimal exponent of the first one.
-    private static func decimalParts(_ value: Double) -> (digits: [UInt8], exponent: Int) {
-        let description = "\(value)"
-        let halves = description.split(separator: "e")
-        var exponent = halves.count > 1 ? Int(halves[1]) ?? 0 : 0
-        let mantissa = halves[0].split(separator: ".")
-        let fraction = mantissa.count > 1 ? String(mantissa[1]) : ""
-        var digits = Array((String(mantissa[0]) + fraction).utf8)
-        exponent += mantissa[0].utf8.count - 1
-        while digits.count > 1, digits[0] == UInt8(ascii: "0") {
-            digits.removeFirst()
-            exponent -= 1
-        }
-        while digits.count > 1, digits.last == UInt8(ascii: "0") { digits.removeLast() }
-        return (digits, exponent)
+        return sign + digits + String(repeating: "0", count: exponent + 1 - digits.count)
     }
 }

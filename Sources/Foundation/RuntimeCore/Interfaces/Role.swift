@@ -24,6 +24,13 @@ package protocol Port<Message>: Sendable {
     /// Returns false if the queue is full. The message is then dropped, and the sender must report
     /// an error to the caller that waits for a reply.
     func post(_ message: Message) -> Bool
+
+    /// Whether the role is known to wait for messages, and so cannot be hanging.
+    var isIdle: Bool { get }
+}
+
+extension Port {
+    package var isIdle: Bool { false }
 }
 
 /// Runs work that may block, on threads of its own instead of a role's or an event loop's.

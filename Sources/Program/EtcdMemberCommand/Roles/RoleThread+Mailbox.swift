@@ -17,6 +17,8 @@ extension RoleThread {
         host {
             let hosted = HostedRole(build())
             return Step {
+                mailbox.noteReader(isBusy: true)
+                defer { mailbox.noteReader(isBusy: false) }
                 mailbox.drain(into: &hosted.inputs)
                 // Read the clock after the messages, so that no message is newer than the time of
                 // the run.

@@ -16,6 +16,7 @@ package final class Mailbox<Message: Sendable>: Port {
     private let content = Locked(Content())
     /// Whether `content` has messages; written under its lock, read without.
     private let hasMail = Atomic(false)
+    private let isReaderBusy = Atomic(true)
 
     /// Creates an empty queue.
     ///
@@ -52,6 +53,13 @@ package final class Mailbox<Message: Sendable>: Port {
 
     package var isEmpty: Bool { !hasMail.load(ordering: .sequentiallyConsistent) }
 
+    package var isIdle: Bool { isEmpty && !isReaderBusy.load(ordering: .sequentiallyConsistent) }
+
+    /// Call it with true before `drain`, and with false when those messages are processed.
+    package func noteReader(isBusy: Bool) {
+        isReaderBusy.store(isBusy, ordering: .sequentiallyConsistent)
+    }
+
     /// Sets the function that is called after each post, on the thread of the writer.
     package func onMessage(_ wake: @escaping @Sendable () -> Void) {
         content.withLock { $0.wakeReader = wake }
@@ -81,6 +89,7 @@ package struct RoleMailboxes: Sendable {
 
     private struct ApplyPort: Port {
         let mailbox: Mailbox<ApplyInput>
+        var isIdle: Bool { mailbox.isIdle }
         func post(_ message: ApplyInput) -> Bool { mailbox.post(message) }
     }
 
