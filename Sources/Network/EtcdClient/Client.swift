@@ -4,6 +4,7 @@ package import EtcdNet
 package import EtcdProto
 package import EtcdTLS
 package import NIOCore
+import RuntimeCore
 
 /// A client of a cluster. It uses whichever endpoints work, authenticates, and retries the calls
 /// that are safe to retry. Errors are `GRPCStatus`, with the server's text if the server sent them.
@@ -76,13 +77,31 @@ package final class Client: Sendable {
         _ method: RemoteMethod, _ request: some ProtobufMessage, as: Response.Type = Response.self,
         options: CallOptions
     ) async throws(GRPCStatus) -> Response {
+        try Response(received: try await response(to: request, method, options))
+    }
+
+    /// Not generic, because the runtime would set up several types for each kind of response, which
+    /// takes a short command longer than its calls.
+    private func response(
+        to request: any ProtobufMessage, _ method: RemoteMethod, _ options: CallOptions
+    ) async throws(GRPCStatus) -> Bytes {
         precondition(method.shape == .unary)
         if Task.isCancelled { throw .canceled }
-        guard
-            let response = try await open(method, request, as: Response.self, options: options)
-                .next()
-        else { preconditionFailure("a unary call has succeeded without a response") }
-        return response
+        let promise = loop.makePromise(of: Bytes.self)
+        let call = NIOLoopBoundBox<ClusterCall?>.makeEmptyBox(eventLoop: loop)
+        loop.execute { [core] in
+            call.value = core.value.channel.begin(
+                method, request, options: options, receiver: UnaryReceiver(promise))
+        }
+        do {
+            return try await withTaskCancellationHandler {
+                try await promise.futureResult.get()
+            } onCancel: {
+                loop.execute { call.value?.abort() }
+            }
+        } catch {
+            throw GRPCStatus(error)
+        }
     }
 
     /// Calls any method, and returns its responses.
