@@ -6,11 +6,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <sys/auxv.h>
 #include <sys/param.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -26,17 +28,28 @@ static bool is_inherited[descriptors_max];
 // Set in child processes only.
 static int own_channel;
 
-void process_note_inherited_descriptors(void) {
-    for (int descriptor = 0; descriptor < descriptors_max; descriptor++) {
-        is_inherited[descriptor] = fcntl(descriptor, F_GETFD) == 0;
+// Finds the open descriptors with one system call. Those that it cannot examine count as open.
+static void find_open_descriptors(bool is_open[descriptors_max]) {
+    struct pollfd all[descriptors_max];
+    for (int index = 0; index < descriptors_max; index++) all[index] = (struct pollfd){.fd = index};
+    struct rlimit limit = {descriptors_max, descriptors_max};
+    getrlimit(RLIMIT_NOFILE, &limit);
+    while (poll(all, MIN(limit.rlim_cur, descriptors_max), 0) < 0 && errno == EINTR) continue;
+    for (int index = 0; index < descriptors_max; index++) {
+        is_open[index] = all[index].revents != POLLNVAL;
     }
 }
+
+void process_note_inherited_descriptors(void) { find_open_descriptors(is_inherited); }
 
 // Closes the descriptors that this process has opened itself, so that the child does not inherit
 // them. SwiftNIO opens its sockets without close-on-exec.
 static void close_own_descriptors(void) {
+    bool is_open[descriptors_max];
+    find_open_descriptors(is_open);
     for (int descriptor = STDERR_FILENO + 1; descriptor < descriptors_max; descriptor++) {
-        if (!is_inherited[descriptor] && descriptor != own_channel) close(descriptor);
+        bool is_own = is_open[descriptor] && !is_inherited[descriptor];
+        if (is_own && descriptor != own_channel) close(descriptor);
     }
 }
 

@@ -77,27 +77,28 @@ package final class Client: Sendable {
         _ method: RemoteMethod, _ request: some ProtobufMessage, as: Response.Type = Response.self,
         options: CallOptions
     ) async throws(GRPCStatus) -> Response {
-        try Response(received: try await response(to: request, method, options))
+        precondition(method.shape == .unary)
+        let response = try await result { channel, receiver in
+            receiver.call = channel.begin(method, request, options: options, receiver: receiver)
+        }
+        return try Response(received: response)
     }
 
-    /// Not generic, because the runtime would set up several types for each kind of response, which
-    /// takes a short command longer than its calls.
-    private func response(
-        to request: any ProtobufMessage, _ method: RemoteMethod, _ options: CallOptions
+    /// Runs `start` on the event loop, and returns what its receiver gets. It is not generic,
+    /// because the runtime would set up several types for each kind of response, which takes a
+    /// short command longer than its calls.
+    private func result(
+        of start: @escaping @Sendable (ClusterChannel, UnaryReceiver) -> Void
     ) async throws(GRPCStatus) -> Bytes {
-        precondition(method.shape == .unary)
         if Task.isCancelled { throw .canceled }
         let promise = loop.makePromise(of: Bytes.self)
-        let call = NIOLoopBoundBox<ClusterCall?>.makeEmptyBox(eventLoop: loop)
-        loop.execute { [core] in
-            call.value = core.value.channel.begin(
-                method, request, options: options, receiver: UnaryReceiver(promise))
-        }
+        let box = NIOLoopBoundBox.makeBoxSendingValue(UnaryReceiver(promise), eventLoop: loop)
+        loop.execute { [core] in start(core.value.channel, box.value) }
         do {
             return try await withTaskCancellationHandler {
                 try await promise.futureResult.get()
             } onCancel: {
-                loop.execute { call.value?.abort() }
+                loop.execute { box.value.cancel() }
             }
         } catch {
             throw GRPCStatus(error)
@@ -156,20 +157,19 @@ package final class Client: Sendable {
 
     /// Authenticates now instead of before the first call, if the settings have a user.
     package func logIn(until deadline: NIODeadline) async throws(GRPCStatus) {
-        let done = ClientStream<AuthenticateResponse>(loop: loop) { [loop, core] in
-            let inbox = Inbox<AuthenticateResponse>(loop: loop)
-            let channel = core.value.channel
+        _ = try await result { [loop] channel, receiver in
             let timer = loop.assumeIsolated().scheduleTask(deadline: deadline) {
                 channel.settings.onTimeout?(AuthenticateRequest.method, channel.balancer.fault)
-                inbox.end(.deadlineExceeded)
+                receiver.ended(.deadlineExceeded)
             }
             channel.login.withToken(over: channel) { result in
                 timer.cancel()
-                if case .failure(let status) = result { inbox.end(status) } else { inbox.end(.ok) }
+                switch result {
+                case .success: receiver.received(.empty)
+                case .failure(let status): receiver.ended(status)
+                }
             }
-            return inbox
         }
-        _ = try await done.next()
     }
 
     /// Replaces the endpoints, which must not be empty.

@@ -9,8 +9,14 @@ import RuntimeCore
 /// it succeeds. Use on the call's event loop only.
 final class UnaryReceiver: GRPCClientCallDelegate {
     private var promise: EventLoopPromise<Bytes>?
+    var call: ClusterCall?
 
     init(_ promise: EventLoopPromise<Bytes>) { self.promise = promise }
+
+    func cancel() {
+        call?.abort()
+        ended(.canceled)
+    }
 
     func received(_ message: Bytes) { promise.take()?.succeed(message) }
 
