@@ -283,12 +283,12 @@ def started(site, line, output, **names):
             killer.cancel()
 
 
-def run_command(site, line, **names):
+def run_command(site, line, exit_code=0, **names):
     """Returns the seconds from the start of a command to its exit, and its output."""
     with open(os.memfd_create("output"), "w+b") as output, started(site, line, output, **names) as process:
         code = process.wait()
         seconds = time.monotonic() - process.begin
-        assert code == 0, f"exit code {code}"
+        assert code == exit_code, f"exit code {code}"
         output.seek(0)
         return seconds, output.read()
 

@@ -7,6 +7,7 @@ row that changes the data comes after those that it would disturb."""
 import dataclasses
 import json
 
+import feature_directories as directories
 import feature_flows as flows
 from feature_clients import calls, command, has, http, importer, load, one_call, replay, v2_put, v2_request
 from feature_flows import after, gateway_request
@@ -42,6 +43,8 @@ NEW_SOME = Keys("/queue/", scaled(2000), is_fresh=True)
 NEW_FEW = Keys("/tasks/", scaled(500) + 1, is_fresh=True)
 NEW_LEASED = dataclasses.replace(NEW_MANY, lease=2)
 NEW_LOCKS = dataclasses.replace(NEW_FEW, lease=3)
+FILES_1K, FILES_100K = Keys("/staging/", scaled(1000)), Keys("/production/", scaled(100_000))
+YAML = Keys("/manifests/", 1, directories.yaml_document)
 EVENTS, FEWER_EVENTS = scaled(50_000, KEYS_OF_TXN), scaled(20_000, KEYS_OF_TXN)
 LEASES, USERS, WATCHES, POLLS = scaled(5000), scaled(100), scaled(1000), min(scaled(500), 900)
 # The least size of a database with ALL.
@@ -131,6 +134,22 @@ def floor_of_import(keys):
     return "the quick client loads the same keys", "ours", load(dataclasses.replace(keys, prefix="/floor/"))
 
 
+def export_row(name, keys):
+    return Row(name, directories.exports(keys, directories.ctl_export), stand_in=(
+        "Python reads the keys and writes the files", "ours", directories.exports(keys, directories.plain_export)))
+
+
+def import_row(name, keys):
+    keys = dataclasses.replace(keys, is_fresh=True)
+    return Row(name, directories.imports(keys, directories.ctl_import), stand_in=(
+        "Python reads the files and writes the keys", "ours", directories.imports(keys, directories.plain_import)))
+
+
+def diff_row(name, keys):
+    return Row(name, directories.diffs(keys, directories.ctl_diff), stand_in=(
+        "Python reads both, and runs git diff", "ours", directories.diffs(keys, directories.plain_diff)))
+
+
 TABLE = {
     Scene("many keys"): [
         Row("grpc-range-all", ranges(ALL)),
@@ -216,6 +235,15 @@ TABLE = {
         Row("grpc-delete-prefix", one_call("DeleteRange", lambda _, keys: keys.range, is_gone, NEW_MANY)),
         Row("ctl-import", importer(NEW_MANY), stand_in=floor_of_import(NEW_MANY)),
         Row("grpc-bulk-load", load(NEW_ALL)),
+    ],
+    Scene("directories"): [
+        diff_row("ctl-diff-1mb", YAML),
+        diff_row("ctl-diff-dir-1k", FILES_1K),
+        export_row("ctl-export-dir-1k", FILES_1K),
+        import_row("ctl-import-dir-1k", FILES_1K),
+        diff_row("ctl-diff-dir-100k", FILES_100K),
+        export_row("ctl-export-dir-100k", FILES_100K),
+        import_row("ctl-import-dir-100k", FILES_100K),
     ],
     Scene("leases"): [
         Row("grpc-lease-ttl", calls("LeaseTimeToLive", {"ID": 1}, has_field("grantedTTL"), LEASED), READ),
