@@ -434,8 +434,14 @@ def test_export_and_import(visit, member):
 def test_invalid_files(visit, member):
     page = visit(member, "#v3:/invalid/")
     good = {"key": "/invalid/a", "value": "", "unknown": 1}
+    encoded = {"key": b64("/invalid/a"), "value": b64("v")}
+    dump = "The file is a dump of etcd, not an export. etcd-swift ctl import reads such dumps unchanged."
     for content, text in [
             ("{", "The file is not JSON"), ("[]", "The file has no list named keys."),
+            (json.dumps({"kvs": [encoded]}), dump), (json.dumps({"header": {}, "keys": [encoded]}), dump),
+            (json.dumps({"action": "get", "node": {"dir": True, "nodes": [good]}}), dump),
+            *(([good, {**encoded, mark: 2}], dump)
+              for mark in ("create_revision", "mod_revision", "createRevision", "modRevision")),
             ([good, None], "Entry 2: The entry needs either key or key_base64."),
             ([good, {"key": "b"}], "Entry 2 (b): The entry needs either value or value_base64."),
             ([good, {"key": "", "value": ""}], "Entry 2: The key is empty."),

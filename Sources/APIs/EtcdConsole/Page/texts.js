@@ -149,6 +149,8 @@ const chinese = {
     'The database of {0} is over its quota. Until there is space again, v3 keys can be deleted, but not written.':
         '{0} 的数据库已超出配额。在腾出空间之前，v3 键只能删除，不能写入。',
     'The file has no list named {0}.': '文件中没有名为 {0} 的列表。',
+    'The file is a dump of etcd, not an export. {0} reads such dumps unchanged.':
+        '该文件是 etcd 的转储，而不是导出文件。{0} 可以直接读取未经修改的此类转储。',
     'The file is not JSON in UTF-8: {0}': '文件不是 UTF-8 编码的 JSON：{0}',
     'The findings cannot be read': '无法读取诊断结果',
     'The first values appear in a moment.': '数据即将显示。',

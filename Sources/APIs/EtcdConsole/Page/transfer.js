@@ -66,15 +66,29 @@ function bytesIn(entry, name) {
     throw new Error(t('{0} is not valid Base64.', names[1]));
 }
 
+/** Whether this is a response of the v3 or the v2 API. One of v3 has Base64 as names, even with a list `keys`. */
+function isDump(content) {
+    const has = (object, ...names) => names.some((name) => object?.[name] !== undefined);
+    const isRecord = (entry) => has(entry, 'create_revision', 'mod_revision', 'createRevision', 'modRevision');
+    if (has(content, 'header')) return true;
+    return Array.isArray(content?.keys) ? content.keys.some(isRecord) : has(content, 'kvs', 'action', 'node');
+}
+
 async function parsed(file) {
     // Base64 and escapes make a file larger than its keys.
     if (file.size > 2 * heldBytesMax) throw tooLarge('import');
-    let entries;
+    let content;
     try {
-        entries = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(await file.arrayBuffer()))?.keys;
+        content = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(await file.arrayBuffer()));
     } catch (failure) {
         throw new Error(t('The file is not JSON in UTF-8: {0}', failure.message));
     }
+    if (isDump(content)) {
+        throw new Error(
+            t('The file is a dump of etcd, not an export. {0} reads such dumps unchanged.', 'etcd-swift ctl import'),
+        );
+    }
+    const entries = content?.keys;
     if (!Array.isArray(entries)) throw new Error(t('The file has no list named {0}.', 'keys'));
     const seen = new Set();
     return entries.map((entry, index) => {
