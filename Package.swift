@@ -306,6 +306,7 @@ folder(
                 "CProcess", "CommandLineParser", "EtcdClient", "EtcdConfig", "EtcdDiscovery",
                 "EtcdHTTPClient", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdTLS",
                 "EtcdToolSupport", "JSON", "Protobuf", "RuntimeCore", "RuntimePosix", signals,
+                .product(name: "Crypto", package: "swift-crypto"),
             ] + nio, isSmall: true),
         module(
             "EtcdTools",

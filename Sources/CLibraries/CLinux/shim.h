@@ -9,6 +9,8 @@ int sem_clockwait(void *semaphore, int clock, const struct timespec *deadline);
 int fallocate(int descriptor, int mode, long offset, long length);
 // Starts to write a part of a file to the device. The flag SYNC_FILE_RANGE_WRITE is 2.
 int sync_file_range(int descriptor, long offset, long count, unsigned int flags);
+int fsetxattr(int descriptor, const char *name, const void *value, unsigned long bytes, int flags);
+long fgetxattr(int descriptor, const char *name, void *value, unsigned long bytes);
 int pthread_setname_np(unsigned long thread, const char *name);
 // Stores the CPU affinity of a process in `mask`, a `cpu_set_t` of any size.
 int sched_getaffinity(int process, unsigned long bytes, void *mask);

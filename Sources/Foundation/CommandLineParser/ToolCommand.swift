@@ -35,6 +35,8 @@ package struct ToolCommand: Sendable {
     /// Whether the name must be typed in full. This keeps our commands from making abbreviations of
     /// etcd's commands ambiguous.
     package var needsWholeName = false
+    /// The exit code of an error is at least this, because lower codes are results.
+    package var leastErrorCode: Int32 = 1
     /// Whether the parent's help omits this command.
     package var isHidden: Bool
     package var subcommands: [ToolCommand]

@@ -40,10 +40,10 @@ package enum PasswordInput {
             // TCSAFLUSH would drop the characters that were typed or pasted early.
             tcsetattr(STDIN_FILENO, TCSANOW, &silent)
         }
-        ToolOutput.write(prompt)
+        ToolOutput.writePrompt(prompt)
         let result = Result { () throws(ToolError) in try nextLine() }
         if isTerminal { tcsetattr(STDIN_FILENO, TCSANOW, &saved) }
-        ToolOutput.write("\n")
+        ToolOutput.writePrompt("\n")
         let password = try result.get()
         if password != password.trimmingBlanks {
             ToolOutput.writeError(

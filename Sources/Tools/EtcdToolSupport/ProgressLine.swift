@@ -8,7 +8,7 @@ import RuntimePosix
 
 /// A progress indicator: one line on standard error, which is rewritten until the operation ends.
 ///
-/// It appears only on a terminal, and only from two seconds after the process began its first
+/// It appears only on a terminal, and only from one second after the process began its first
 /// operation. Other output erases the line until its next update.
 package final class ProgressLine: Sendable {
     private struct State {
@@ -17,7 +17,7 @@ package final class ProgressLine: Sendable {
         var isFinished = false
     }
 
-    private static let delay = TimeAmount.seconds(2)
+    private static let delay = TimeAmount.seconds(1)
     private static let interval = TimeAmount.milliseconds(200)
     /// When the first operation began.
     private static let start = NIODeadline.now()

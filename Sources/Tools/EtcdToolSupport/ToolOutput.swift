@@ -11,6 +11,33 @@ package enum ToolOutput {
     private static let clear = "\r\u{1B}[K"
     /// Whether the terminal currently shows a progress line.
     private static let showsProgress = Locked(false)
+    /// Where a prompt goes. That of etcdctl goes to standard output.
+    private static let promptDescriptor = Locked(STDOUT_FILENO)
+    /// The text for standard error that is held back; `nil` if it is written at once.
+    private static let notes = Locked<String?>(nil)
+
+    /// Keeps prompts out of standard output, because that is saved to a file.
+    ///
+    /// - Parameter holdingNotes: whether to hold back all other text until `takeNotes`, and to show
+    ///   no progress, if standard error is the same stream. That is so under `docker exec -t`.
+    package static func reserveOutput(holdingNotes: Bool) {
+        promptDescriptor.withLock { $0 = STDERR_FILENO }
+        var output = stat()
+        var errors = stat()
+        guard holdingNotes, fstat(STDOUT_FILENO, &output) == 0, fstat(STDERR_FILENO, &errors) == 0,
+            output.st_dev == errors.st_dev, output.st_ino == errors.st_ino
+        else { return }
+        notes.withLock { $0 = "" }
+    }
+
+    package static var holdsNotes: Bool { notes.withLock { $0 != nil } }
+
+    /// Returns the text that was held back. Later text is written at once.
+    package static func takeNotes() -> String { notes.withLock { $0.take() } ?? "" }
+
+    static func writePrompt(_ text: String) {
+        write(Array(text.utf8), to: promptDescriptor.withLock { $0 })
+    }
 
     package static func write(_ text: String) { write(Array(text.utf8)) }
 
@@ -25,7 +52,9 @@ package enum ToolOutput {
 
     /// Writes to standard error, with age keys and the user and password of every URL masked.
     package static func writeError(_ text: String) {
-        write(Array(Secrets.hidden(in: Secrets.hidingAgeKeys(in: text)).utf8), to: STDERR_FILENO)
+        let masked = Secrets.hidden(in: Secrets.hidingAgeKeys(in: text))
+        if notes.withLock({ $0?.append(masked) }) != nil { return }
+        write(Array(masked.utf8), to: STDERR_FILENO)
     }
 
     /// Writes a progress message in the format of etcd's console log, without time and caller.
@@ -61,6 +90,7 @@ package enum ToolOutput {
     /// Shows `line` as the progress line; `nil` erases it. A text that is wider than the terminal
     /// is cut off, because a wrapped line could not be erased.
     static func showProgress(_ line: String?) {
+        if holdsNotes { return }
         showsProgress.withLock { isShown in
             if let line {
                 send(Array("\(clear)\u{1B}[?7l\(line)\u{1B}[?7h".utf8), to: STDERR_FILENO)

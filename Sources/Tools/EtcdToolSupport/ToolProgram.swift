@@ -77,14 +77,16 @@ package struct ToolProgram: Sendable {
             }
             try path.check(invocation)
             if invocation.words == ["help"] { return printHelp(invocation) }
-            return await run(body, invocation)
+            return await run(body, invocation, path.command.leastErrorCode)
         } catch {
-            return reject(
-                error, advice: errorStyle == .brief ? pointerToHelp(path) : path.usage() + "\n")
+            let advice = errorStyle == .brief ? pointerToHelp(path) : path.usage() + "\n"
+            return max(reject(error, advice: advice), path.command.leastErrorCode)
         }
     }
 
-    private func run(_ body: ToolCommand.Body, _ invocation: ToolInvocation) async -> Int32 {
+    private func run(
+        _ body: ToolCommand.Body, _ invocation: ToolInvocation, _ leastErrorCode: Int32
+    ) async -> Int32 {
         var invocation = invocation
         invocation.calledAs = calledAs
         do {
@@ -92,7 +94,7 @@ package struct ToolProgram: Sendable {
         } catch {
             let failure = error as? ToolError ?? ToolError("\(error)")
             ToolOutput.writeError("Error: \(failure.message)\n")
-            return failure.exitCode
+            return max(failure.exitCode, leastErrorCode)
         }
     }
 

@@ -30,13 +30,16 @@ package enum Gzip {
     private static let format = MAX_WBITS + 16
 
     /// Compresses `input` to one gzip member, at the fastest level.
-    package static func compressed(_ input: Bytes) -> [UInt8] {
+    ///
+    /// - Parameter asZlib: whether to use the header and the checksum of RFC 1950 instead.
+    package static func compressed(_ input: Bytes, asZlib: Bool = false) -> [UInt8] {
         let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
         defer { stream.deallocate() }
         stream.initialize(to: z_stream())
         let size = Int32(MemoryLayout<z_stream>.size)
         let opened = deflateInit2_(
-            stream, Z_BEST_SPEED, Z_DEFLATED, format, MAX_MEM_LEVEL, Z_DEFAULT_STRATEGY,
+            stream, Z_BEST_SPEED, Z_DEFLATED, asZlib ? MAX_WBITS : format, MAX_MEM_LEVEL,
+            Z_DEFAULT_STRATEGY,
             ZLIB_VERSION, size)
         precondition(opened == Z_OK, "out of memory")
         defer { deflateEnd(stream) }

@@ -6,9 +6,19 @@ enum GoString {
     /// Appends `text` in double quotes as `%q` does. Bytes that are not valid UTF-8 become `\x…`.
     static func quote(_ text: Bytes, into output: inout [UInt8]) {
         output.append(UInt8(ascii: "\""))
+        escape(text, ascii: asciiEscapes, into: &output)
+        output.append(UInt8(ascii: "\""))
+    }
+
+    /// Appends `text` with escapes only for what a terminal would not show, apart from tabs.
+    static func escapeInvisible(_ text: Bytes, into output: inout [UInt8]) {
+        escape(text, ascii: controlEscapes, into: &output)
+    }
+
+    private static func escape(_ text: Bytes, ascii: ByteEscapes, into output: inout [UInt8]) {
         text.withUnsafeBytes { text in
             UTF8Text.split(text, isSpecial: { !isPrintable(Unicode.Scalar($0)!) }) { run, after in
-                asciiEscapes.append(run, to: &output)
+                ascii.append(run, to: &output)
                 switch after {
                 case nil: break
                 case .character(let value): output += escaped(Unicode.Scalar(value)!).utf8
@@ -17,9 +27,11 @@ enum GoString {
                 }
             }
         }
-        output.append(UInt8(ascii: "\""))
     }
 
+    private static let controlEscapes = ByteEscapes {
+        $0 < 32 && $0 != 9 || $0 == 127 ? escaped(Unicode.Scalar($0)) : nil
+    }
     private static let asciiEscapes = ByteEscapes { $0 < 0x80 ? escaped(Unicode.Scalar($0)) : nil }
 
     private static func isPrintable(_ scalar: Unicode.Scalar) -> Bool {

@@ -43,6 +43,6 @@ enum FormerCommands {
             throw ToolError(
                 "etcd-swift serves both APIs, and does not convert a data directory. To copy the "
                     + "v2 keys of a running cluster to the v3 API, run `etcd-swift ctl export --v2 "
-                    + "/ | etcd-swift ctl import - --yes`; see undo.md#copy-v2-keys")
+                    + "/ | etcd-swift ctl import - --yes`; see transfer.md#copy-v2-keys")
         })
 }

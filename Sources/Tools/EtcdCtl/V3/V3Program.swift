@@ -38,8 +38,6 @@ enum V3Program {
     static func commands(calledAs: String?, backups: BackupReader) -> ToolCommand {
         var root = Self.root
         for var command in additions(backups) {
-            // Under the name `etcdctl`, the help lists only the commands that etcd's client has.
-            command.isHidden = calledAs == nil
             command.needsWholeName = true
             root.subcommands.append(command)
         }
@@ -51,7 +49,7 @@ enum V3Program {
     static func additions(_ backups: BackupReader) -> [ToolCommand] {
         [
             HistoryCommand.command, UndoCommand.command(backups), ExportCommand.command,
-            ImportCommand.command,
+            DiffCommand.command, ImportCommand.command,
         ]
     }
 

@@ -87,7 +87,10 @@ extension CommandContext {
     {
         var newest: Int64 = 0
         var count = V3UndoKeys.batchCount
+        let progress = ProgressLine("reading", of: keys.count, unit: "keys")
+        defer { progress.finish() }
         while true {
+            var done = 0
             let batches = stride(from: 0, to: keys.count, by: count).map {
                 keys[$0...].prefix(count)
             }
@@ -98,7 +101,9 @@ extension CommandContext {
                 }
                 return try await cluster.call(
                     TxnRequest(success: reads), until: settings.newDeadline, isIdempotent: true)
-            } ended: { _, response in
+            } ended: { batch, response in
+                done += batch.count
+                progress.advance(to: done, of: keys.count)
                 for case .range(let range)? in response.responses.map(\.response) {
                     for pair in range.kvs { found(pair) }
                 }
@@ -134,7 +139,10 @@ extension CommandContext {
     func times(of revisions: [Int64]) async -> [RevisionTime] {
         let all = revisions.map { RevisionTime(revision: $0, time: 0) }
         var found: [RevisionTime] = []
+        let progress = ProgressLine("reading the times", of: all.count, unit: "revisions")
+        defer { progress.finish() }
         while found.count < all.count {
+            progress.advance(to: found.count, of: all.count)
             let part = Array(all[found.count...].prefix(RevisionTimes.entriesMax))
             let response = try? await cluster.call(
                 RevisionTimes(entries: part), until: settings.newDeadline)
@@ -147,10 +155,14 @@ extension CommandContext {
     /// Returns all events of some keys in a range of past revisions. It uses a watch, because a
     /// range request does not show deletions. Fails after `--command-timeout` without a response.
     ///
-    /// - Parameter keepsValues: whether the events include values. Omitting them saves memory.
-    func events(of keys: KeyArguments, in revisions: ClosedRange<Int64>, keepsValues: Bool)
-        async throws(GRPCStatus) -> [Event]
-    {
+    /// - Parameter keepsValue: whether the events of a key include its values. Omitting them saves
+    ///   memory.
+    func events(
+        of keys: KeyArguments, in revisions: ClosedRange<Int64>,
+        keepsValue: @escaping @Sendable (Bytes) -> Bool
+    ) async throws(GRPCStatus) -> [Event] {
+        let progress = ProgressLine("reading the history", of: revisions.count, unit: "revisions")
+        defer { progress.finish() }
         let watch = cluster.watch(
             WatchCreateRequest(
                 key: keys.key, rangeEnd: keys.end, startRevision: revisions.lowerBound))
@@ -164,9 +176,13 @@ extension CommandContext {
                     deadline.withLock { $0 = settings.newDeadline }
                     for var event in response.events {
                         if event.revision > revisions.upperBound { return events }
-                        if !keepsValues { event.kv = event.kv.map(Self.name) }
+                        if let pair = event.kv, !keepsValue(pair.key) {
+                            event.kv = Self.name(of: pair)
+                        }
                         events.append(event)
                     }
+                    let reached = events.last?.revision ?? revisions.lowerBound
+                    progress.advance(to: Int(reached - revisions.lowerBound), of: revisions.count)
                     if events.last?.revision == revisions.upperBound { return events }
                     // Only the response to a progress request has a negative watch ID.
                     if response.watchID < 0, isQuiet,

@@ -35,6 +35,12 @@ struct CommandSettings: Sendable {
         .now() + .nanoseconds(invocation.nanoseconds("command-timeout"))
     }
 
+    /// The size of the largest request that the client sends.
+    var requestBytesMax: Int {
+        let limit = Int(invocation.signed("max-request-bytes"))
+        return limit > 0 ? limit : 2 << 20
+    }
+
     /// Returns a client of the given endpoints, or of all configured endpoints if `endpoints` is
     /// `nil`.
     func connect(to endpoints: [String]? = nil) async throws(ToolError) -> Client {
@@ -45,8 +51,7 @@ struct CommandSettings: Sendable {
     /// the TLS files, and authenticates if the settings have a user.
     func connect(_ given: ClientSettings) async throws(ToolError) -> Client {
         var settings = given
-        let limit = Int(invocation.signed("max-request-bytes"))
-        settings.requestBytesMax = limit > 0 ? limit : 2 << 20
+        settings.requestBytesMax = requestBytesMax
         settings.outageTimeout = nil
         settings.onTimeout = { method, reason in
             ToolOutput.log(

@@ -45,7 +45,9 @@ enum HistoryCommand {
         let known = await context.times(of: revisions)
         let times = Dictionary(known.map { ($0.revision, $0) }) { first, _ in first }
         if isSummary {
-            let changes = ChangeSummary.all(of: history.events, times: times)
+            let changes = ProgressLine.during("summing up the changes") {
+                ChangeSummary.all(of: history.events, times: times)
+            }
             try context.output.show(changes: changes, of: history)
         } else {
             try context.output.show(history: history, times: times)
@@ -137,7 +139,7 @@ enum HistoryCommand {
         }
         if end >= start {
             history.events += try await context.events(
-                of: keys, in: start...end, keepsValues: keepsValues)
+                of: keys, in: start...end, keepsValue: { _ in keepsValues })
         }
         return history
     }
@@ -162,7 +164,9 @@ enum HistoryCommand {
             // The copy lets the response with its values be freed.
             if pair.lease != 0 { leased.insert(Bytes(pair.key.array)) }
         }
-        return Loss.largest(in: undoable, leased: leased, times: times, mayNarrow: mayNarrow)
+        return ProgressLine.during("looking for mistakes") {
+            Loss.largest(in: undoable, leased: leased, times: times, mayNarrow: mayNarrow)
+        }
     }
 
     /// Prints an `undo` command for the revisions that are most likely a mistake.
@@ -172,11 +176,7 @@ enum HistoryCommand {
             flags += " --range-end \(ArgumentText.bytes(invocation.text("range-end")).shellText)"
         }
         let key = loss.prefix ?? ArgumentText.bytes(invocation.arguments[0])
-        let options = "--revision \(Reversal.text(of: loss.revisions))"
-        let command =
-            key.text.hasPrefix("-") || ["true", "false"].contains(key.text.lowercased())
-            ? invocation.suggestion("undo\(flags) \(options)") + " -- \(key.shellText)"
-            : invocation.suggestion("undo\(flags) \(key.shellText) \(options)")
+        let command = Reversal.command(loss.revisions, key: key, flags: flags, invocation)
         if loss.isOneOfSeveral {
             ToolOutput.writeError(
                 "Other revisions have also deleted or changed keys; undo each mistake separately.\n"

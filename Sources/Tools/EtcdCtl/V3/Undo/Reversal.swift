@@ -1,5 +1,6 @@
 //  `undo --revision`: reverts some revisions, as `git revert` reverts commits.
 
+import CommandLineParser
 import EtcdProto
 import EtcdToolSupport
 import RuntimeCore
@@ -46,6 +47,18 @@ struct Reversal: Sendable {
                     + "one of a range such as 42..50. For a time, use --to.")
         }
         return first...last
+    }
+
+    /// Returns the command line that takes back some revisions.
+    ///
+    /// - Parameter flags: those that select the keys, each after a blank.
+    static func command(
+        _ revisions: ClosedRange<Int64>, key: Bytes, flags: String, _ invocation: ToolInvocation
+    ) -> String {
+        let options = "--revision \(text(of: revisions))"
+        return key.text.hasPrefix("-") || ["true", "false"].contains(key.text.lowercased())
+            ? invocation.suggestion("undo\(flags) \(options)") + " -- \(key.shellText)"
+            : invocation.suggestion("undo\(flags) \(key.shellText) \(options)")
     }
 
     /// Such as `revision 5` or `revisions 5..9`.

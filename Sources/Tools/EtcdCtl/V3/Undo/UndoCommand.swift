@@ -21,7 +21,7 @@ enum UndoCommand {
         .boolean("v2", "Restore a key or a directory of the v2 API; needs --from-backup"),
         .text(
             "resume",
-            "Resume an interrupted undo from the file that it saved, and keep newer changes"),
+            "Resume an undo, or take back an import, from the file that it saved"),
     ]
 
     private static let examples = """
@@ -128,15 +128,7 @@ enum UndoCommand {
         async throws(ToolError) -> Restoration
     {
         let path = invocation.text("resume")
-        guard KeyFile.isOwn(path) else {
-            throw .arguments(
-                "--resume takes the file that the interrupted undo printed, but \"\(path)\" does "
-                    + "not exist, or belongs to another user. A successful undo deletes its file.")
-        }
-        let file = try KeyFile(path: path)
-        guard let attempt = file.attempt else {
-            throw .arguments("no undo has saved \(path); `import` writes the keys of an export")
-        }
+        let (file, attempt) = try KeyFile.attempt(at: path)
         if !invocation.arguments.isEmpty, try range(invocation) != attempt.range {
             throw .arguments("\(path) is the undo of other keys; give --resume without a key")
         }
@@ -146,20 +138,19 @@ enum UndoCommand {
         {
             throw .arguments("\(path) is the undo of other revisions; omit --revision or --resume")
         }
-        let keys = try await keys(attempt.range, isV2: attempt.isV2, invocation)
-        let cluster = try await keys.clusterID()
-        guard cluster == attempt.cluster else {
-            throw ToolError("\(path) is for cluster \(attempt.cluster), but this is \(cluster)")
+        let keys = try await attempt.keys(savedAt: path, invocation)
+        var wanted = file.keys
+        var start = attempt.start
+        if let replaced = attempt.replaced {
+            wanted.pairs = replaced
+            wanted.absent = Set(file.keys.pairs.keys.filter { replaced[$0] == nil })
+            start.written = file.keys.pairs
+            ToolOutput.write("Taking back the import in \(path):\n")
+        } else {
+            ToolOutput.write("Back to the keys in \(path):\n")
         }
-        // Revisions of another lineage do not show what has changed since the first attempt.
-        if await keys.v3?.lineageID().differs(from: attempt.history) == true {
-            throw ToolError(
-                "the cluster has been restored or bootstrapped again since this undo began. "
-                    + "Nothing was changed; `import` can write the old keys of the file.")
-        }
-        ToolOutput.write("Back to the keys in \(path):\n")
         return Restoration(
-            keys: keys, wanted: file.keys, start: attempt.start, purpose: .resumption(path: path),
+            keys: keys, wanted: wanted, start: start, purpose: .resumption(path: path),
             keepsNew: attempt.keepsNew || invocation.isOn("keep-new"),
             invocation: invocation)
     }

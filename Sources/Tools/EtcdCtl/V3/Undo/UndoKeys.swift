@@ -28,8 +28,11 @@ protocol UndoKeys: Sendable {
     func clusterID() async throws(ToolError) -> String
 
     /// Returns the current keys. `old` names keys that must be read even if a listing does not show
-    /// them.
+    /// them. If it describes only some keys, others may be left out.
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet
+
+    /// Returns which of the changes the cluster would refuse. Changes no key.
+    func forecast(of changes: [UndoChange], present: KeySet) async throws(ToolError) -> Forecast
 
     /// Makes each change unless its key has changed since it was read.
     ///
@@ -39,7 +42,7 @@ protocol UndoKeys: Sendable {
 }
 
 /// Access to a range of v3 keys. It writes them in transactions that check for concurrent changes.
-struct V3UndoKeys: UndoKeys {
+final class V3UndoKeys: UndoKeys {
     private static let pageLimit: Int64 = 1_000
     /// The maximum size of one transaction: a third of the default limit of a request.
     static let batchBytes = 512 << 10
@@ -47,9 +50,12 @@ struct V3UndoKeys: UndoKeys {
     static let batchCount = 128
     /// With a few transactions in flight, the client prepares one while the cluster stores another.
     private static let transactionsMax = 4
+    static let tooLarge = "with the check for newer changes, it exceeds --max-request-bytes"
 
     let context: CommandContext
     let range: RangeRequest
+    /// The revisions that the transactions have made, and the number of their changes.
+    private let written = Locked<(revisions: [Int64], changes: Int)>(([], 0))
 
     init(_ context: CommandContext, _ keys: KeyArguments) {
         self.context = context
@@ -66,11 +72,24 @@ struct V3UndoKeys: UndoKeys {
 
     private func header() async throws(ToolError) -> ResponseHeader {
         do throws(GRPCStatus) {
-            let response = try await context.cluster.call(
-                RangeRequest(key: range.key, countOnly: true), until: context.settings.newDeadline)
-            return response.header ?? ResponseHeader()
+            return try await count(range.key).header ?? ResponseHeader()
         } catch {
             throw ToolError(error)
+        }
+    }
+
+    /// Returns the response with the number of keys in a range.
+    func count(_ key: Bytes, _ end: Bytes = .empty) async throws(GRPCStatus) -> RangeResponse {
+        try await send(RangeRequest(key: key, rangeEnd: end, countOnly: true))
+    }
+
+    /// Sends a request that may be repeated, also while a rate limit refuses it.
+    func send<Request: ClientRequest>(_ request: Request) async throws(GRPCStatus)
+        -> Request.Response
+    {
+        try await Concurrently.one { () async throws(GRPCStatus) in
+            try await self.context.cluster.call(
+                request, until: self.context.settings.newDeadline, isIdempotent: true)
         }
     }
 
@@ -107,7 +126,7 @@ struct V3UndoKeys: UndoKeys {
             if earlier.revision < newest {
                 events = try await context.events(
                     of: KeyArguments(key: range.key, end: range.rangeEnd),
-                    in: (earlier.revision + 1)...newest, keepsValues: false)
+                    in: (earlier.revision + 1)...newest, keepsValue: { _ in false })
             }
         } catch {
             throw ToolError(error)
@@ -138,14 +157,36 @@ struct V3UndoKeys: UndoKeys {
     }
 
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet {
-        do throws(GRPCStatus) { return try await read(at: 0) } catch { throw ToolError(error) }
+        do throws(GRPCStatus) {
+            guard let absent = old.absent else { return try await read(at: 0) }
+            return try await read(Array(old.pairs.keys) + absent)
+        } catch {
+            throw ToolError(error)
+        }
+    }
+
+    /// Reads some keys at one revision. Needs no permission for the keys between them.
+    private func read(_ keys: [Bytes]) async throws(GRPCStatus) -> KeySet {
+        guard let first = keys.min(), let last = keys.max() else { return KeySet() }
+        // A range is read faster, unless most of its keys are not wanted.
+        if keys.count > Self.batchCount, let all = try? await count(first, last + [0]),
+            all.count <= 2 * keys.count
+        {
+            return try await read(RangeRequest(key: first, rangeEnd: last + [0]), at: 0)
+        }
+        var found = KeySet(revision: try await count(first).header?.revision ?? 0)
+        _ = try await context.read(keys, at: found.revision) { found.pairs[$0.key] = $0 }
+        return found
     }
 
     /// Reads all keys of the range, page by page.
     ///
     /// - Parameter revision: 0 for the newest one.
-    func read(at revision: Int64)
-        async throws(GRPCStatus) -> KeySet
+    func read(at revision: Int64) async throws(GRPCStatus) -> KeySet {
+        try await read(range, at: revision)
+    }
+
+    private func read(_ range: RangeRequest, at revision: Int64) async throws(GRPCStatus) -> KeySet
     {
         var request = range
         request.limit = Self.pageLimit
@@ -154,9 +195,7 @@ struct V3UndoKeys: UndoKeys {
         defer { progress.finish() }
         var pairs: [Bytes: KeyValue] = [:]
         while true {
-            let page = try await Concurrently.one { [request] () async throws(GRPCStatus) in
-                try await context.cluster.call(request, until: context.settings.newDeadline)
-            }
+            let page = try await send(request)
             if request.revision == 0 { request.revision = page.header?.revision ?? 0 }
             progress.advance(to: pairs.count, of: pairs.count + Int(page.count))
             pairs.reserveCapacity(pairs.count + Int(page.count))
@@ -170,6 +209,39 @@ struct V3UndoKeys: UndoKeys {
 
     // MARK: Writing
 
+    /// Makes all changes in one transaction, or none. Returns the keys that have prevented it,
+    /// because they have changed since they were read.
+    func writeAtOnce(_ changes: [UndoChange]) async throws(ToolError) -> [Bytes] {
+        do throws(GRPCStatus) {
+            let isDone = try await Concurrently.one { () async throws(GRPCStatus) in
+                try await self.write(unlessChanged: changes)
+            }
+            if isDone { return [] }
+            let now = try await read(changes.map(\.key)).pairs
+            // The response to a first attempt may have been lost.
+            if changes.allSatisfy({ $0.isMet(by: now[$0.key]) }) { return [] }
+            let changed = changes.filter { now[$0.key]?.modRevision ?? 0 != $0.expectedRevision }
+            if changed.isEmpty {
+                throw GRPCStatus(.aborted, "a key was created and deleted meanwhile")
+            }
+            return changed.map(\.key)
+        } catch {
+            throw ToolError(
+                "\(error.toolText). Either all changes were made or none; repeat the command to "
+                    + "see which.")
+        }
+    }
+
+    /// Returns the revisions of all writes so far; `nil` unless they have `count` changes, and
+    /// follow each other without a gap.
+    func ownRevisions(of count: Int) -> ClosedRange<Int64>? {
+        let (revisions, changes) = written.withLock { $0 }
+        guard changes == count, let first = revisions.min(), let last = revisions.max(),
+            (first...last).count == revisions.count
+        else { return nil }
+        return first...last
+    }
+
     func write(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
         async throws(ToolError)
     {
@@ -177,21 +249,21 @@ struct V3UndoKeys: UndoKeys {
         while case let start = batches.last?.endIndex ?? 0, start < changes.count {
             batches.append(Self.batch(at: changes[start...].prefix(Self.batchCount)))
         }
-        var written: Set<Int> = []
+        var done: Set<Int> = []
         // Together, the transactions in flight are no larger than one may be.
         let failure = await Concurrently(weightMax: Self.batchBytes).forEach(batches) { batch in
             max(batch.reduce(0) { $0 + $1.requestBytes }, Self.batchBytes / Self.transactionsMax)
         } work: { batch async throws(GRPCStatus) in
-            try await commit(Array(batch))
+            try await self.commit(Array(batch))
         } ended: { batch, results in
-            written.insert(batch.startIndex)
+            done.insert(batch.startIndex)
             for (change, isDone) in results { ended(change, isDone ? .restored : .conflict) }
         }
         guard let failure else { return }
         guard failure.code == .permissionDenied || failure.mayMeanLowerLimits else {
             throw ToolError(failure)
         }
-        let rest = batches.filter { !written.contains($0.startIndex) }.joined()
+        let rest = batches.filter { !done.contains($0.startIndex) }.joined()
         try await writeInTurn(ArraySlice(rest), ended: ended)
     }
 
@@ -225,8 +297,7 @@ struct V3UndoKeys: UndoKeys {
                 if error.code == .permissionDenied {
                     if batch.count == 1 { ended(rest.removeFirst(), .denied) }
                 } else if error.isTooLarge, batch.count == 1 {
-                    let reason = "with the check for newer changes, it exceeds --max-request-bytes"
-                    ended(rest.removeFirst(), .impossible(reason: reason))
+                    ended(rest.removeFirst(), .impossible(reason: Self.tooLarge))
                 } else if error.mayMeanLowerLimits, batch.count > 1 {
                     countMax = count
                 } else {
@@ -281,12 +352,18 @@ struct V3UndoKeys: UndoKeys {
 
     /// Writes all changes or none, and returns whether it has written them.
     private func write(unlessChanged changes: [UndoChange]) async throws(GRPCStatus) -> Bool {
-        try await context.cluster.call(
-            Self.transaction(changes), until: context.settings.newDeadline, isIdempotent: true
-        ).succeeded
+        let response = try await context.cluster.call(
+            Self.transaction(changes), until: context.settings.newDeadline, isIdempotent: true)
+        if response.succeeded, let revision = response.header?.revision {
+            written.withLock {
+                $0.revisions.append(revision)
+                $0.changes += changes.count
+            }
+        }
+        return response.succeeded
     }
 
-    private static func transaction(_ changes: [UndoChange]) -> TxnRequest {
+    static func transaction(_ changes: [UndoChange]) -> TxnRequest {
         var request = TxnRequest()
         for change in changes {
             let key = change.key
@@ -305,16 +382,16 @@ struct V3UndoKeys: UndoKeys {
 
 extension UndoChange {
     /// The size in a transaction that compares the key, and writes or reads it.
-    fileprivate var requestBytes: Int { 3 * key.count + (value?.count ?? 0) }
+    var requestBytes: Int { 3 * key.count + (value?.count ?? 0) }
 }
 
 extension GRPCStatus {
-    fileprivate var isTooLarge: Bool {
+    var isTooLarge: Bool {
         message.hasSuffix("request is too large") || message.contains("larger than max")
     }
 
     /// Whether the cluster may have lower limits for a transaction than the default ones.
-    fileprivate var mayMeanLowerLimits: Bool {
+    var mayMeanLowerLimits: Bool {
         isTooLarge || isLostResponse || code == .invalidArgument
     }
 }

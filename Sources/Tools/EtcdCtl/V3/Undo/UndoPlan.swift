@@ -11,6 +11,8 @@ struct KeySet: Sendable {
     /// The keys that are known not to have existed, if the set describes only some keys. If this is
     /// `nil`, the set is complete: no key outside `pairs` existed.
     var absent: Set<Bytes>?
+    /// False if a v2 listing may have left out names that begin with `_`.
+    var hasHidden = true
 }
 
 /// A write that gives a key its earlier state, without a lease.
@@ -41,9 +43,27 @@ struct UndoPlan: Sendable {
         /// The keys that existed at or after that point. If one is missing now, it was deleted
         /// later, and stays deleted.
         let found: Set<Bytes>
+        /// The keys as an import has left them. If they are known, a key has changed if it differs
+        /// from them, whatever its revision is.
+        var written: [Bytes: KeyValue]?
+
+        /// Returns whether a key, which is `now` or missing, has changed after this point.
+        func isBeforeChange(of key: Bytes, _ now: KeyValue?) -> Bool {
+            if let written { return written[key]?.value != now?.value || now?.lease ?? 0 != 0 }
+            return now.map { $0.modRevision > revision } ?? found.contains(key)
+        }
+
+        /// Throws if the cluster has gone back to an earlier revision.
+        func check(_ present: KeySet) throws(ToolError) {
+            guard present.revision < revision else { return }
+            throw ToolError(
+                "the first attempt began at revision \(revision), but the cluster has only reached "
+                    + "\(present.revision), as after a restore. Nothing was changed; `import` can "
+                    + "write the keys of the file.")
+        }
     }
 
-    /// The maximum number of keys of each kind that a shortened preview lists.
+    /// The maximum number of keys of each kind that a shortened preview names.
     static let linesMax = 50
 
     /// The deletions, and then the other changes, each in the order of the keys.
@@ -67,9 +87,7 @@ struct UndoPlan: Sendable {
             if earlier?.value == now?.value, hadLease == hasLease { return }
             if hadLease || earlier == nil && hasLease {
                 leased.append(key)
-            } else if let start,
-                now.map({ $0.modRevision > start.revision }) ?? start.found.contains(key)
-            {
+            } else if start?.isBeforeChange(of: key, now) == true {
                 conflicts.append(key)
             } else if let earlier {
                 writes.append(UndoChange(key: key, value: earlier.value, present: now))
@@ -89,51 +107,26 @@ struct UndoPlan: Sendable {
         conflicts = conflicts.radixSorted()
     }
 
-    /// Prints the preview: one line for each key, and one with the totals.
+    /// Prints the diff, the skipped keys, and the totals.
     ///
-    /// - Parameter isWhole: whether to show all keys and whole values, or only the first keys of
-    ///   each kind.
-    func show(isWhole: Bool) {
-        let (linesMax, bytesMax) = isWhole ? (Int.max, Int.max) : (Self.linesMax, 200)
-        let deleted = changes.filter { $0.value == nil }
-        let changed = changes.filter { $0.value != nil && $0.present != nil }
-        let created = changes.filter { $0.present == nil }
-        var isCut = max(deleted.count, changed.count, created.count, leased.count) > linesMax
-        for (sign, part) in [("-", deleted), ("~", changed), ("+", created)] {
-            for change in part.prefix(linesMax) {
-                let whole: [Bytes] = [change.present?.value, change.value].compactMap { $0 }
-                if whole.contains(where: { $0.count > bytesMax }) { isCut = true }
-                let values = Self.excerpts(of: whole, bytesMax: bytesMax)
-                let note: String = change.present?.lease ?? 0 == 0 ? "" : ", permanent"
-                OutputText.line(
-                    "\(sign) \(quoted: change.key) \(values, separator: " -> ")\(note)"
-                ).print()
-            }
+    /// - Parameters:
+    ///   - isWhole: whether to show all, or only as much as a person will read.
+    ///   - prefix: the start of all keys, which the diff omits.
+    func show(isWhole: Bool, below prefix: Bytes = .empty) {
+        Preview(changes, below: prefix, isWhole: isWhole).text.print()
+        for key in leased.prefix(isWhole ? .max : Self.linesMax) { Self.showLeased(key) }
+        if !isWhole, leased.count > Self.linesMax {
+            ToolOutput.write("! and \(leased.count - Self.linesMax) more are skipped\n")
         }
-        for key in leased.prefix(linesMax) { Self.showLeased(key) }
-        if isCut { ToolOutput.write("... (--dry-run shows all)\n") }
+        let created = changes.count { $0.present == nil }
+        let deleted = changes.count { $0.value == nil }
         ToolOutput.write(
-            "\(created.count) to create, \(changed.count) to change, "
-                + "\(deleted.count) to delete, \(leased.count) skipped"
+            "\(created) to create, \(changes.count - created - deleted) to change, "
+                + "\(deleted) to delete, \(leased.count) skipped"
                 + (conflicts.isEmpty ? "\n" : ", \(conflicts.count) left alone\n"))
     }
 
     static func showLeased(_ key: Bytes) {
         OutputText.line("! \(quoted: key) is skipped: it had or has a lease or a TTL").print()
-    }
-
-    /// Returns one or two values in quotes, shortened to `bytesMax`. Long values are shown from
-    /// shortly before their first difference.
-    private static func excerpts(of values: [Bytes], bytesMax: Int) -> [OutputText] {
-        var start = 0
-        if values.count == 2, values.contains(where: { $0.count > bytesMax }) {
-            let common = min(values[0].count, values[1].count)
-            start = max(0, ((0..<common).first { values[0][$0] != values[1][$0] } ?? common) - 40)
-        }
-        return values.map { value in
-            let before: String = start > 0 ? "..." : ""
-            let after: String = value.count - start > bytesMax ? "..." : ""
-            return "\(before)\(quoted: value.dropFirst(start).prefix(bytesMax))\(after)"
-        }
     }
 }

@@ -56,14 +56,15 @@ package enum V2SnapshotKeys {
             ToolOutput.writeError(V2Transfer.hiddenNote)
             return false
         }
-        try await V2Transfer.export(Bytes("/"), settings) { bytes throws(ToolError) in
+        try await V2Transfer.export(Bytes("/"), settings) { file, notes throws(ToolError) in
             do throws(FileError) {
                 try PosixFileSystem().replaceAtomically(
-                    path, temporary: "\(path).part", with: bytes, permissions: 0o600)
+                    path, temporary: "\(path).part", with: file.bytes, permissions: 0o600)
             } catch {
                 try? PosixFileSystem().remove("\(path).part")
                 throw ToolError(error)
             }
+            ToolOutput.writeError(notes)
         }
         return true
     }

@@ -15,8 +15,8 @@ import RuntimeCore
 struct V2UndoKeys: UndoKeys {
     static let slash = UInt8(ascii: "/")
     /// The v2 error codes that mean a conflict: the key is missing, exists or has changed, is a
-    /// file instead of a directory or the reverse, or is a directory that is not empty.
-    private static let conflicts: Set<UInt64> = [100, 101, 102, 104, 105, 108]
+    /// file instead of a directory or the reverse, is the root, or is a directory that is not empty.
+    private static let conflicts: Set<UInt64> = [100, 101, 102, 104, 105, 107, 108]
     private static let notADirectory: UInt64 = 104
     private static let exists: UInt64 = 105
     private static let notEmpty: UInt64 = 108
@@ -34,12 +34,13 @@ struct V2UndoKeys: UndoKeys {
         /// The index of the store.
         var index: UInt64
         var errorCode: UInt64?
-        var cause = ""
+        var causeKey = Bytes.empty
         /// Whether the member has replaced bytes that are not UTF-8. `node` has 0xFF for each.
         var isLossy = false
         /// Whether a list includes the hidden nodes.
         var hasHidden = false
 
+        var cause: String { causeKey.text }
         var isDenied: Bool { errorCode == V2UndoKeys.unauthorized }
     }
 
@@ -58,13 +59,11 @@ struct V2UndoKeys: UndoKeys {
         path: Bytes("/v2/keys/"), query: [("quorum", "?")], isExact: true)
 
     let v3: CommandContext?
-    /// Whether lists ask for the names that begin with `_`, which only etcd-swift shows.
-    var asksForHidden = false
     private let cluster: V2Cluster
     /// The path of the keys, without a trailing slash. It is empty for the root.
     private let path: [UInt8]
-    /// Whether this is for `export` or `import`, which delete nothing. So only the wanted keys
-    /// matter, and only a directory's own TTL.
+    /// Whether this is for `export`, `diff` or `import`. Lists then ask for the names that begin
+    /// with `_`, which only etcd-swift shows, and only a directory's own TTL matters.
     private let isTransfer: Bool
     /// The least timeout of a list, which has all keys in one response.
     private let listTimeout: TimeAmount
@@ -106,8 +105,7 @@ struct V2UndoKeys: UndoKeys {
         let response: HTTPClientResponse
         do throws(V2Failure) {
             // An error response has the cluster ID, too.
-            let target = Bytes(Array("/v2/keys/".utf8) + path)
-            response = try await cluster.send(V2HTTPRequest(path: target))
+            response = try await cluster.send(Self.probe)
         } catch {
             throw ToolError(error.message)
         }
@@ -118,7 +116,7 @@ struct V2UndoKeys: UndoKeys {
     }
 
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet {
-        var (keys, isLossy, _) = try await read(comparedWith: old)
+        var (keys, isLossy) = try await read(comparedWith: old)
         // A value that is not the real one must not equal a wanted one by chance.
         for (key, pair) in keys.pairs where isLossy && !pair.value.isUTF8 {
             keys.pairs[key]?.value = Bytes(pair.value.text)
@@ -128,21 +126,24 @@ struct V2UndoKeys: UndoKeys {
 
     /// Like `present`. If `isLossy`, the keys and values that are not UTF-8 are not the real ones.
     func read(comparedWith old: KeySet) async throws(ToolError)
-        -> (keys: KeySet, isLossy: Bool, hasHidden: Bool)
+        -> (keys: KeySet, isLossy: Bool)
     {
+        let progress = ProgressLine("reading the v2 keys")
+        defer { progress.finish() }
+        let named = Array(old.pairs.keys) + (old.absent ?? [])
         var listing = Listing()
         // The paths to list, each with the keys below it that could be read one by one. Lists omit
         // the names that begin with an underscore.
         var hidden: [Bytes: [Bytes]] = [:]
-        for key in old.pairs.keys {
+        for key in named {
             for path in hiddenPaths(to: key) { hidden[path, default: []].append(key) }
         }
-        var open = hidden.map { ($0, $1) } + [(Bytes(path), Array(old.pairs.keys))]
+        var open = hidden.map { ($0, $1) } + [(Bytes(path), named)]
         while let (parent, wanted) = open.popLast() {
             if try await list(parent, into: &listing, old) { continue }
             // The user may have permissions for the directories below it.
             let start = parent.count + 1
-            guard isTransfer, !wanted.isEmpty, wanted.allSatisfy({ $0.count > start }) else {
+            guard old.absent != nil, !wanted.isEmpty, wanted.allSatisfy({ $0.count > start }) else {
                 throw ToolError(
                     "permission denied: the user may not read the prefix or key "
                         + "\(parent.isEmpty ? "/" : parent.shellText). "
@@ -155,7 +156,10 @@ struct V2UndoKeys: UndoKeys {
         }
         var keys = select(listing.pairs)
         keys.revision = Int64(clamping: listing.index)
-        return (keys, listing.isLossy, listing.hasHidden)
+        keys.hasHidden =
+            listing.hasHidden
+            || !keys.pairs.keys.contains(where: \.namesV2Directory) && !path.isEmpty
+        return (keys, listing.isLossy)
     }
 
     /// Returns the paths on the way from `path` to `key` that end with a hidden name.
@@ -188,7 +192,7 @@ struct V2UndoKeys: UndoKeys {
             reply = try await send("GET", Bytes(key.array + [Self.slash]), query: query)
         }
         // A role can permit a single key, which a recursive read does not accept.
-        if reply.isDenied, old.pairs[key] != nil {
+        if reply.isDenied, old.pairs[key] != nil || old.absent?.contains(key) == true {
             reply = try await send("GET", key, query: [("quorum", "true")])
         }
         if let node = reply.node { _ = add(node, expires: expires, to: &listing.pairs, old) }
@@ -248,10 +252,43 @@ struct V2UndoKeys: UndoKeys {
         if let failure { throw failure }
     }
 
-    private func write(_ change: UndoChange) async throws(ToolError) -> UndoOutcome {
-        if replacesBytes, let value = change.value, !value.isUTF8 || !change.key.isUTF8 {
-            return .impossible(reason: Self.notUTF8)
+    /// Returns whether the member would replace bytes of the key or the value.
+    func cannotStore(_ change: UndoChange) -> Bool {
+        guard replacesBytes, let value = change.value else { return false }
+        return !value.isUTF8 || !change.key.isUTF8
+    }
+
+    static func notADirectoryText(_ key: Bytes) -> String {
+        "\(key.shellText) is a key, and not a directory"
+    }
+
+    /// Returns why the member would refuse to write a key; `nil` if it would not. Changes nothing,
+    /// because no key has the index that it requires.
+    ///
+    /// - Parameters:
+    ///   - isRecursive: whether the user needs a permission for all keys that begin with `key`.
+    ///   - deleted: the keys that will be out of the way.
+    func refusal(
+        of key: Bytes, valueBytes: Int = 0, isRecursive: Bool = false, _ deleted: Set<Bytes>
+    )
+        async throws(ToolError) -> String?
+    {
+        let query = [("prevIndex", String(Int64.max)), ("recursive", String(isRecursive))]
+        let value = Bytes([UInt8](repeating: UInt8(ascii: "x"), count: valueBytes))
+        let reply = try await Concurrently.one { () async throws(ToolError) in
+            try await send("PUT", key, query: query, value: value)
         }
+        switch reply.errorCode {
+        case Self.unauthorized: return Forecast.denied
+        case Self.invalidField: return reply.cause
+        case Self.notADirectory where !deleted.contains(reply.causeKey):
+            return Self.notADirectoryText(reply.causeKey)
+        default: return nil
+        }
+    }
+
+    private func write(_ change: UndoChange) async throws(ToolError) -> UndoOutcome {
+        if cannotStore(change) { return .impossible(reason: Self.notUTF8) }
         let isDirectory = change.isOfDirectory
         var query: [(name: String, value: String)] = isDirectory ? [("dir", "true")] : []
         if change.present == nil {
@@ -278,7 +315,7 @@ struct V2UndoKeys: UndoKeys {
             return .impossible(
                 reason: "the directory is not empty; no list shows names that begin with _")
         case Self.notADirectory where change.value != nil:
-            return .impossible(reason: "\(reply.cause) is a key, and not a directory")
+            return .impossible(reason: Self.notADirectoryText(reply.causeKey))
         case Self.exists:
             let found = try await send("GET", change.key, query: [("quorum", "true")]).node
             guard let found, found.isDirectory != isDirectory else { return .conflict }
@@ -295,7 +332,7 @@ struct V2UndoKeys: UndoKeys {
         if let value { request.form = [("value", value)] }
         request.isOneShot = method != "GET"
         request.isExact = true
-        request.asksForHidden = asksForHidden
+        request.asksForHidden = isTransfer
         await cluster.renewDeadline(
             atLeast: query.contains { $0.name == "recursive" } ? listTimeout : .zero)
         do throws(V2Failure) {
@@ -306,7 +343,7 @@ struct V2UndoKeys: UndoKeys {
             {
                 return Reply(
                     node: nil, index: json["index"]?.unsigned ?? 0, errorCode: code,
-                    cause: json["cause"]?.text ?? "")
+                    causeKey: json["cause"]?.bytes ?? .empty)
             }
             if raw.status == 404 {
                 throw V2Failure(message: "the endpoint does not serve the v2 API (status 404)")

@@ -1,15 +1,11 @@
 //  `export --v2` and `import --v2`: between the tree of the v2 API and the flat keys of a file.
 
-import CommandLineParser
 import EtcdNet
 import EtcdProto
 import EtcdToolSupport
 import RuntimeCore
 
 enum V2Transfer {
-    /// A key that is left out, and why.
-    typealias Omission = (key: Bytes, reason: String)
-
     static let hiddenNote =
         "Hidden keys are skipped, if there are any: this server does not list names that begin "
         + "with _. Export each by its own path.\n"
@@ -20,28 +16,20 @@ enum V2Transfer {
 
     // MARK: Export
 
-    /// Writes the file to standard output.
-    static func export(_ invocation: ToolInvocation) async throws(ToolError) {
-        if invocation.isGiven("rev") { throw .arguments("v2 keys have no revisions; omit --rev") }
-        let path = try UndoCommand.range(invocation).key
-        try await export(path, try await CommandSettings(invocation), to: ToolOutput.writeWhole)
-    }
-
-    /// Passes the file with the keys at `path` to `write`, and reports what it lacks.
+    /// Passes the file with the keys at `path` to `write`, with the notes about what it lacks.
     ///
     /// - Throws: after that, if it lacks keys whose bytes could not be read.
     static func export(
-        _ path: Bytes, _ settings: CommandSettings, to write: ([UInt8]) throws(ToolError) -> Void
+        _ path: Bytes, _ settings: CommandSettings,
+        to write: (KeyFile, _ notes: String) throws(ToolError) -> Void
     ) async throws(ToolError) {
-        var source = try await V2UndoKeys(settings, path: path, isTransfer: true)
-        source.asksForHidden = true
-        let (found, isLossy, hasHidden) = try await source.read(comparedWith: KeySet())
+        let source = try await V2UndoKeys(settings, path: path, isTransfer: true)
+        let (found, isLossy) = try await source.read(comparedWith: KeySet())
         let isRoot = path.array.allSatisfy { $0 == V2UndoKeys.slash }
         if found.pairs.isEmpty, !isRoot {
             throw ToolError("there is no v2 key or directory \(path.shellText)")
         }
         let (file, unreadable, expiring) = file(of: found, isLossy: isLossy)
-        try write(file.bytes)
         let omissions =
             unreadable.map { ($0, V2UndoKeys.notUTF8) }
             + expiring.map { ($0, "it is an empty directory with a TTL") }
@@ -54,14 +42,33 @@ enum V2Transfer {
             notes += "Directories without keys to import, which only import --v2 creates: "
             notes += "\(file.directories.count)\n"
         }
-        if !hasHidden, isRoot || found.pairs.keys.contains(where: \.namesV2Directory) {
-            notes += hiddenNote
-        }
-        ToolOutput.writeError(notes)
+        if !found.hasHidden { notes += hiddenNote }
+        try write(file, notes)
         if !unreadable.isEmpty {
             throw ToolError(
                 "keys that are not exported, because of their bytes: \(unreadable.count)")
         }
+    }
+
+    /// Returns the keys below `prefix` for a directory of files, and reports what it will lack.
+    static func files(of source: V2UndoKeys, below prefix: Bytes) async throws(ToolError) -> KeySet
+    {
+        let (found, isLossy) = try await source.read(comparedWith: KeySet())
+        var (file, unreadable, _) = file(of: found, isLossy: isLossy)
+        guard unreadable.isEmpty else {
+            throw ToolError(
+                "these keys cannot be read",
+                unreadable.map { Obstacle(name: $0, reason: V2UndoKeys.notUTF8) })
+        }
+        if !found.hasHidden { ToolOutput.writeError(hiddenNote) }
+        if let first = file.directories.first {
+            ToolOutput.writeError(
+                "Directories without keys are skipped: \(file.directories.count), such as "
+                    + "\(first.shellText)\n")
+        }
+        // The path may name a key.
+        file.keys.pairs[prefix.prefix(prefix.count - 1)] = nil
+        return file.keys
     }
 
     /// Returns the file for the nodes of a listing, the keys whose bytes the member has replaced,
@@ -97,44 +104,35 @@ enum V2Transfer {
 
     // MARK: Import
 
-    /// Writes the keys of a file through the v2 API.
-    ///
-    /// - Throws: after that, if some names do not fit into a tree.
-    static func `import`(_ file: KeyFile, _ invocation: ToolInvocation) async throws(ToolError) {
-        let (wanted, omissions) = nodes(of: file)
-        for (key, reason) in omissions { skipped(key, reason).print() }
-        if let first = wanted.pairs.keys.min(), let last = wanted.pairs.keys.max() {
-            let shared = zip(first.array, last.array).prefix { $0 == $1 }.map(\.0)
-            let end = first == last ? first.count : shared.lastIndex(of: V2UndoKeys.slash) ?? 0
-            let keys = try await V2UndoKeys(
-                try await CommandSettings(invocation), path: first.prefix(end), isTransfer: true)
-            try await Restoration(
-                keys: keys, wanted: wanted, purpose: .fileImport, keepsNew: true,
-                invocation: invocation
-            ).run()
-        }
-        if !omissions.isEmpty {
-            throw ToolError("keys whose names the v2 API cannot store: \(omissions.count)")
-        }
+    /// Returns the only key, or the deepest directory that has all keys.
+    static func path(of keys: KeySet) -> Bytes {
+        let names = keys.pairs.keys
+        return names.count == 1 ? names[names.startIndex] : KeyPath.commonDirectory(of: names)
     }
 
     /// Returns the content of a file as `V2UndoKeys` names it, and the keys that a tree cannot
     /// have. A key gets a slash at its start if it lacks one, and is never renamed otherwise.
-    static func nodes(of file: KeyFile) -> (wanted: KeySet, omissions: [Omission]) {
+    static func nodes(of file: KeyFile) -> (wanted: KeySet, flaws: [Obstacle]) {
         let slash = V2UndoKeys.slash
         var wanted = KeySet()
-        var omissions: [Omission] = []
+        var flaws: [Obstacle] = []
         var parents: Set<Bytes> = []
         let pairs = file.keys.pairs.values + file.directories.map { KeyValue(key: $0) }
         for var pair in pairs.sorted(byKey: { $0.key }) {
             let name = pair.key
             if name.array.first != slash { pair.key = Bytes([slash] + name.array) }
             if pair.key.count == 1 || PathCleaning.cleaned(pair.key) != pair.key {
-                omissions.append((name, "a v2 path has no empty name, and no name . or .."))
+                flaws.append(
+                    Obstacle(name: name, reason: "a v2 path has no empty name, and no name . or ..")
+                )
             } else if pair.key.namesV2Directory, !pair.value.isEmpty {
-                omissions.append((name, "it ends with a slash, and a v2 directory has no value"))
+                flaws.append(
+                    Obstacle(
+                        name: name, reason: "it ends with a slash, and a v2 directory has no value")
+                )
             } else if pair.key != name, file.keys.pairs[pair.key] != nil {
-                omissions.append((name, "the file also has it with a slash at its start"))
+                flaws.append(
+                    Obstacle(name: name, reason: "the file also has it with a slash at its start"))
             } else {
                 wanted.pairs[pair.key] = pair
                 for end in 1..<pair.key.count where pair.key[end] == slash && pair.lease == 0 {
@@ -143,8 +141,8 @@ enum V2Transfer {
             }
         }
         for key in parents.sorted() where wanted.pairs.removeValue(forKey: key) != nil {
-            omissions.append((key, "other keys need a directory with its name"))
+            flaws.append(Obstacle(name: key, reason: "other keys need a directory with its name"))
         }
-        return (wanted, omissions)
+        return (wanted, flaws)
     }
 }

@@ -1,0 +1,37 @@
+//  `diff`: compares the keys of a cluster with a directory or a file. etcdctl does not have it.
+
+import CommandLineParser
+import EtcdToolSupport
+import RuntimeCore
+
+enum DiffCommand {
+    static let command: ToolCommand = {
+        var command = ToolCommand(
+            use: "diff [options] <directory|file>",
+            short: "Show what `import --prune` would change, as a unified diff.",
+            example: """
+                  # The exit code is 0 if the keys equal the files, 1 if not, and more after an error
+                  etcd-swift ctl diff pay --prefix /prod/pay/
+                """,
+            group: V3Program.keys, flags: Comparison.flags, argumentCount: 1, argumentsMax: 1,
+            body: { try await run($0) })
+        command.leastErrorCode = 2
+        return command
+    }()
+
+    private static func run(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
+        let output = try Output(invocation)
+        guard output.format == .simple else { throw output.unsupported }
+        ToolOutput.reserveOutput(holdingNotes: false)
+        let comparison = try await Comparison(invocation, deletes: true, mayBeEmpty: true)
+        let plan = comparison.plan
+        let preview = Preview(plan.changes, below: comparison.prefix ?? .empty, isWhole: true)
+        try ToolOutput.writeWhole(preview.text.bytes)
+        if comparison.prefix == nil {
+            ToolOutput.writeError(
+                "Only the keys of the file were compared. To find other keys, too, give --prefix.\n"
+            )
+        }
+        return plan.changes.isEmpty ? 0 : 1
+    }
+}

@@ -1,0 +1,90 @@
+//  `import`: writes the keys of a directory or a file. etcdctl does not have it.
+
+import CommandLineParser
+import EtcdToolSupport
+import RuntimeCore
+
+enum ImportCommand {
+    static let command = ToolCommand(
+        use: "import [options] <directory|file>",
+        short: "Import keys from a directory, an export, or a dump of etcd in JSON.",
+        example: """
+              # Make the keys below a prefix equal to the files. This shows the diff, and asks.
+              etcd-swift ctl import pay --prefix /prod/pay/ --prune
+
+              # Import a file without a confirmation. Without --prune, no key is deleted.
+              etcd-swift ctl import shop.json --yes
+            """,
+        group: V3Program.keys,
+        flags: Comparison.flags + Restoration.flags + [
+            .boolean("prune", "Delete the keys below the prefix that the source lacks"),
+            .text(
+                "resume",
+                "Resume an interrupted import from the file that it saved, and keep newer changes"),
+        ],
+        argumentsMax: 1,
+        body: { invocation in
+            let importation =
+                invocation.isGiven("resume")
+                ? try await resumption(invocation) : try await importation(invocation)
+            try await importation.run()
+            return 0
+        })
+
+    private static func importation(_ invocation: ToolInvocation) async throws(ToolError)
+        -> Importation
+    {
+        guard let source = invocation.arguments.first else {
+            throw ToolError("name a directory or a file, or - for standard input")
+        }
+        if source == "-", !invocation.isOn("yes"), !invocation.isOn("dry-run") {
+            throw .arguments("a file on standard input needs --yes or --dry-run")
+        }
+        let prunes = invocation.isOn("prune")
+        if prunes, invocation.text("prefix").allSatisfy({ $0 == "/" }) {
+            throw .arguments(
+                "--prune needs a --prefix that is more than /, because it deletes the other keys "
+                    + "below it")
+        }
+        let comparison = try await Comparison(invocation, deletes: prunes, mayBeEmpty: false)
+        var notes = OutputText()
+        if !prunes, let first = comparison.surplus.min() {
+            notes.add("Keys that the source lacks stay, unless you give --prune: ")
+            notes.add(line: "\(comparison.surplus.count), such as \(quoted: first)")
+        }
+        if prunes, comparison.leasedCount > 0 {
+            notes.add(line: "Keys with a lease or a TTL are not deleted: \(comparison.leasedCount)")
+        }
+        return Importation(
+            keys: comparison.keys, wanted: comparison.wanted, present: comparison.present,
+            plan: comparison.plan, prefix: comparison.prefix, notes: notes, invocation: invocation)
+    }
+
+    /// Prepares `import --resume`. The saved file takes the place of the source, so the user can add
+    /// `--resume` to the original command.
+    private static func resumption(_ invocation: ToolInvocation) async throws(ToolError)
+        -> Importation
+    {
+        let path = invocation.text("resume")
+        let (file, attempt) = try KeyFile.attempt(at: path)
+        guard attempt.replaced != nil else {
+            throw .arguments("an undo has saved \(path); give it to `undo --resume`")
+        }
+        var prefix: Bytes?
+        if invocation.isGiven("prefix") {
+            prefix = try KeyPath.prefix(
+                ArgumentText.bytes(invocation.text("prefix")), isV2: attempt.isV2)
+        }
+        if let prefix, prefix != attempt.range.key, !prefix.isEmpty {
+            throw .arguments("\(path) is the import of other keys; omit --prefix or --resume")
+        }
+        let keys = try await attempt.keys(savedAt: path, invocation)
+        let present = try await keys.present(comparedWith: file.keys)
+        try attempt.start.check(present)
+        ToolOutput.write("Continuing with the keys in \(path):\n")
+        return Importation(
+            keys: keys, wanted: file.keys, present: present,
+            plan: UndoPlan(old: file.keys, present: present, start: attempt.start), prefix: prefix,
+            resumed: path, invocation: invocation)
+    }
+}

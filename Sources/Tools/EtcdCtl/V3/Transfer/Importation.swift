@@ -1,0 +1,178 @@
+//  The steps of `import`: check the changes, show them, ask, write, and tell how to undo them.
+
+import CommandLineParser
+import EtcdClient
+import EtcdMembership
+import EtcdNet
+import EtcdProto
+import EtcdToolSupport
+import RuntimeCore
+import RuntimePosix
+
+/// One run of `import`. It writes nothing if it can know that a change would fail.
+struct Importation {
+    let keys: any UndoKeys
+    let wanted: KeySet
+    let present: KeySet
+    let plan: UndoPlan
+    /// The value of `--prefix`, if it is given.
+    let prefix: Bytes?
+    /// What to show after the diff.
+    var notes = OutputText()
+    /// The file of the import that this one continues.
+    var resumed: String?
+    let invocation: ToolInvocation
+
+    private var writer: ChangeWriter {
+        ChangeWriter(keys: keys, wanted: wanted, purpose: .fileImport, invocation: invocation)
+    }
+
+    func run() async throws(ToolError) {
+        let isAtomic = try await check()
+        plan.show(isWhole: invocation.isOn("dry-run"), below: prefix ?? .empty)
+        notes.print()
+        for key in plan.conflicts { writer.report(.conflict, of: key) }
+        if invocation.isOn("dry-run") { return }
+        if plan.changes.isEmpty {
+            try await writer.check(plan, [:], saved: resumed)
+            if resumed != nil { await showUndo(saved: resumed) }
+            return
+        }
+        if !invocation.isOn("yes") { try await ask(isAtomic: isAtomic) }
+        var saved = resumed
+        let outcomes: [Bytes: UndoOutcome]
+        if isAtomic, let keys = keys as? V3UndoKeys {
+            try refuse(changed: try await keys.writeAtOnce(plan.changes))
+            outcomes = Dictionary(uniqueKeysWithValues: plan.changes.map { ($0.key, .restored) })
+        } else {
+            if saved == nil { saved = await save() }
+            if let saved {
+                ToolOutput.writeError("If this is interrupted, repeat it with --resume \(saved)\n")
+            }
+            do throws(ToolError) {
+                outcomes = try await writer.write(plan.changes, saved: saved)
+            } catch {
+                guard let saved else { throw error }
+                throw ToolError("\(error.message)\nOr take it back:\n  \(undoCommand(of: saved))")
+            }
+        }
+        var failure: ToolError?
+        do throws(ToolError) { try await writer.check(plan, outcomes, saved: saved) } catch {
+            failure = error
+        }
+        await showUndo(saved: saved, keepsFile: failure != nil)
+        if let failure { throw failure }
+    }
+
+    // MARK: Before the writes
+
+    /// Throws if the cluster would refuse a change, and returns whether one transaction holds all.
+    private func check() async throws(ToolError) -> Bool {
+        if plan.changes.isEmpty { return true }
+        let forecast = try await Forecast(of: plan.changes, in: keys, present: present)
+        if let error = forecast.error(ending: "Nothing was changed.") { throw error }
+        if let lack = await writer.space(for: plan.changes, warns: !forecast.isAtomic).lack {
+            throw ToolError(
+                "\(lack). Nothing was changed. " + (await writer.wayToRoom(saved: resumed)))
+        }
+        return forecast.isAtomic
+    }
+
+    private func ask(isAtomic: Bool) async throws(ToolError) {
+        let place: String = prefix.map { " below \($0.shellText)" } ?? ""
+        let manner: String = isAtomic ? "in one transaction" : "in several steps"
+        try ToolInput.confirm("Write these changes\(place), \(manner)?")
+        if isAtomic { return }
+        // The answer may have taken long, and a conflict is better found before the first write.
+        let now = try await keys.present(comparedWith: wanted)
+        try refuse(
+            changed: plan.changes.filter {
+                now.pairs[$0.key]?.modRevision ?? 0 != $0.expectedRevision
+            }.map(\.key))
+    }
+
+    private func refuse(changed: [Bytes]) throws(ToolError) {
+        if changed.isEmpty { return }
+        throw ToolError(
+            "the diff is no longer right",
+            changed.map { Obstacle(name: $0, reason: "it has changed meanwhile") },
+            ending: "Nothing was changed. Repeat the command to see the new diff.")
+    }
+
+    /// Saves the new and the old state of the changed keys, and returns the path of that file.
+    private func save() async -> String? {
+        var file = KeyFile(keys: KeySet(revision: present.revision, absent: []))
+        var replaced: [Bytes: KeyValue] = [:]
+        for change in plan.changes {
+            replaced[change.key] = change.present
+            if let value = change.value {
+                file.keys.pairs[change.key] = KeyValue(key: change.key, value: value)
+            } else {
+                file.keys.absent?.insert(change.key)
+            }
+        }
+        let isV2 = keys is V2UndoKeys
+        let top = prefix ?? (isV2 ? V2Transfer.path(of: wanted) : .empty)
+        // An undo also deletes the v2 directories that the keys have created.
+        for parent in isV2 ? KeyPath.parents(of: file.keys.pairs.keys) : [] {
+            let key = parent + [KeyPath.slash]
+            guard key.count > 1, key.hasPrefix(top), present.pairs[key] == nil else { continue }
+            file.keys.pairs[key] = KeyValue(key: key)
+        }
+        do {
+            let cluster = try await keys.clusterID()
+            file.attempt = KeyFile.Attempt(
+                cluster: cluster, history: await keys.v3?.lineageID() ?? .unknown,
+                range: KeyArguments(prefix: isV2 ? top : prefix, of: wanted), isV2: isV2,
+                start: UndoPlan.Start(revision: present.revision, found: Set(replaced.keys)),
+                replaced: replaced)
+            return try file.save(for: cluster)
+        } catch {
+            ToolOutput.writeError(
+                "Warning: no file for --resume and for an undo is saved: "
+                    + "\((error as? ToolError)?.message ?? "\(error)"). Set TMPDIR to a writable "
+                    + "directory.\n")
+            return nil
+        }
+    }
+
+    // MARK: After the writes
+
+    /// Prints the command that takes back this import, and no other change. The saved file is
+    /// deleted if that command does not need it.
+    private func showUndo(saved: String?, keepsFile: Bool = false) async {
+        var command: String
+        if !keepsFile, let byRevisions = await undoByRevisions() {
+            command = byRevisions
+            if let saved { try? PosixFileSystem().remove(saved) }
+        } else {
+            var path = saved
+            if path == nil { path = await save() }
+            guard let path else { return }
+            command = undoCommand(of: path)
+            command +=
+                "\nThat file has the old and new values. Delete it when you no longer need it."
+        }
+        ToolOutput.writeError("To take this import back:\n  \(command)\n")
+    }
+
+    private func undoCommand(of saved: String) -> String {
+        invocation.suggestion("undo --resume \(Bytes(saved).shellText)")
+    }
+
+    /// Returns an `undo --revision`; `nil` if the revisions of the import are not known, if others
+    /// lie between them, or if the user may not read the keys that it would select.
+    private func undoByRevisions() async -> String? {
+        guard resumed == nil, let keys = keys as? V3UndoKeys,
+            let revisions = keys.ownRevisions(of: plan.changes.count)
+        else { return nil }
+        let names = plan.changes.map(\.key)
+        let isSingle = prefix == nil && names.count == 1 && names[0].firstIndex(of: 0) == nil
+        let key = prefix ?? (isSingle ? names[0] : KeyPath.commonDirectory(of: names))
+        if prefix == nil, !isSingle {
+            let range = KeyArguments(prefix: key)
+            guard (try? await keys.count(range.key, range.end)) != nil else { return nil }
+        }
+        return Reversal.command(revisions, key: key, flags: isSingle ? "" : " --prefix", invocation)
+    }
+}

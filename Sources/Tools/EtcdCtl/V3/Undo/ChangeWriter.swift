@@ -1,0 +1,225 @@
+//  The steps that `undo` and `import` share: check the space, write the keys, and verify them.
+
+import CommandLineParser
+import EtcdClient
+import EtcdProto
+import EtcdToolSupport
+import RuntimeCore
+import RuntimePosix
+
+/// Gives some keys of a cluster the state in `wanted`.
+struct ChangeWriter {
+    enum Purpose {
+        /// A new undo. The old keys may be compacted at any time, so they are saved to a file
+        /// before the first write.
+        case undo(KeyArguments, isV2: Bool)
+        /// Continues the undo that has saved this file.
+        case resumption(path: String)
+        case fileImport
+    }
+
+    /// How long to wait until the sizes of the members include a write. By default, they commit
+    /// their databases every 100 ms.
+    private static let commitPause = Duration.milliseconds(250)
+
+    let keys: any UndoKeys
+    let wanted: KeySet
+    let purpose: Purpose
+    /// Whether to keep the keys that are not in `wanted`, instead of deleting them.
+    var keepsNew = false
+    let invocation: ToolInvocation
+
+    // MARK: Space
+
+    /// Returns the free space of the member that has the least, or `Int.max` if no limit is
+    /// known. `lack` is the text of an error if that is less than the changes need.
+    ///
+    /// - Parameter warns: whether to name the members that cannot be asked.
+    func space(for changes: some Collection<UndoChange>, warns: Bool = false) async -> (
+        free: Int, lack: String?
+    ) {
+        let needed = Room.needed(for: changes)
+        guard needed > 0, let context = keys.v3 else { return (.max, nil) }
+        let room = await Room(context)
+        if warns, !room.unknown.isEmpty {
+            ToolOutput.writeError(
+                "Warning: the changes need up to \(SizeText.text(needed)), and the quota of "
+                    + "\(room.unknown.joined(separator: ", ")) could not be read.\n")
+        }
+        // etcd does not count v2 keys.
+        let limited = room.members.filter { $0.quota > 0 && !($0.runsEtcd && keys is V2UndoKeys) }
+        guard let member = limited.min(by: { $0.free < $1.free }) else { return (.max, nil) }
+        if room.alarms.contains(.nospace) { return (0, "the alarm NOSPACE allows no writes") }
+        if needed <= member.free { return (member.free, nil) }
+        let sizes = [needed, member.free, member.quota].map { SizeText.text($0) }
+        return (
+            member.free,
+            "the changes need up to \(sizes[0]), but \(member.endpoint) has only \(sizes[1]) left "
+                + "of its quota of \(sizes[2]), beyond which all writes of the cluster fail"
+        )
+    }
+
+    /// Returns advice on how to free space without losing the old keys.
+    func wayToRoom(saved: String?) async -> String {
+        let words = isImport ? "import" : "undo"
+        let resumption = saved.map {
+            "\(words) --resume \(Bytes($0).shellText)" + (invocation.isOn("yes") ? " --yes" : "")
+        }
+        let advice =
+            (saved.map { "The \(kept) are safe in \($0). " } ?? "") + "Raise --quota-backend-bytes"
+        guard let context = keys.v3, case let commands = await Room(context).remedies,
+            !commands.isEmpty
+        else {
+            return advice + ", or delete other keys and compact; there is no history to drop. Then "
+                + (resumption.map { "run:\n  " + invocation.suggestion($0) }
+                    ?? "repeat this command.")
+        }
+        // `--from-backup` would reset all keys, and not only those of some revisions. So it cannot
+        // replace the saved file here.
+        if saved == nil, case .undo = purpose, wanted.absent != nil {
+            return advice
+                + ". Or repeat this command without --dry-run and with free space in TMPDIR. It "
+                + "then saves the old keys, and prints the steps that free space. Do not compact "
+                + "before that."
+        }
+        // `snapshot save` overwrites its file, so each advice must suggest a new name.
+        let file = "history-\(CivilDate(SystemClock().now().wall).unixSeconds).db"
+        let lines =
+            [
+                invocation.suggestion(
+                    "snapshot save \(file)", among: context.settings.client.endpoints)
+            ]
+            + (commands + [resumption].compactMap(\.self)).map { invocation.suggestion($0) }
+        var next = "\nThen repeat this command"
+        if case .undo = purpose, !invocation.isGiven("from-backup") {
+            next += " with --from-backup \(file) --to \(wanted.revision)"
+        }
+        return advice
+            + ". Or, if old versions take the space, save the history and then drop it:\n  "
+            + lines.joined(separator: " &&\n  ") + (saved == nil ? next + "." : "")
+    }
+
+    // MARK: The writes
+
+    /// Writes the changes, and returns the outcome for each key. If space is short, writes the
+    /// deletions first and separately, because only they succeed in a full database.
+    ///
+    /// - Parameter changes: the deletions, and then the others.
+    func write(_ changes: [UndoChange], saved: String?) async throws(ToolError) -> [Bytes:
+        UndoOutcome]
+    {
+        var outcomes: [Bytes: UndoOutcome] = [:]
+        let total = changes.count
+        outcomes.reserveCapacity(total)
+        let progress = ProgressLine("writing", of: total, unit: "keys")
+        defer { progress.finish() }
+        func note(_ change: UndoChange, _ outcome: UndoOutcome) {
+            outcomes[change.key] = outcome
+            report(outcome, of: change.key)
+            progress.advance(to: outcomes.count, of: total)
+        }
+        var isFull = false
+        do throws(ToolError) {
+            var rest = changes[...]
+            // A reading is too high if the fullest member has not responded.
+            var leastFree = Int.max
+            while !rest.isEmpty {
+                // Checks the space again and again, because other clients write, too, and the need
+                // is only an estimate.
+                let (free, lack) = await space(for: rest)
+                leastFree = min(leastFree, free)
+                let portion =
+                    lack == nil
+                    ? Room.portion(of: rest, free: leastFree)
+                    : Array(rest.prefix { $0.value == nil })
+                if let lack, portion.isEmpty {
+                    isFull = true
+                    throw ToolError(lack)
+                }
+                try await keys.write(portion, ended: note)
+                rest = rest.dropFirst(portion.count)
+                if !rest.isEmpty { try? await Task.sleep(for: Self.commitPause) }
+            }
+            return outcomes
+        } catch {
+            let written = outcomes.values.count { $0 == .restored }
+            let next =
+                isFull || error.message.contains("database space exceeded")
+                ? await wayToRoom(saved: saved)
+                : "To continue, repeat the command" + (saved.map { " with --resume \($0)" } ?? "")
+            throw ToolError(
+                "\(error.message); at least \(written) of \(total) keys are \(done). " + next)
+        }
+    }
+
+    private var isImport: Bool { if case .fileImport = purpose { true } else { false } }
+    private var done: String { isImport ? "imported" : "restored" }
+    /// What the saved file has.
+    private var kept: String { isImport ? "changes" : "old keys" }
+
+    func report(_ outcome: UndoOutcome, of key: Bytes) {
+        let text: String
+        switch outcome {
+        case .restored: return
+        case .conflict: text = "has changed meanwhile, and is not overwritten"
+        case .denied: text = "is not written: permission denied"
+        case .impossible(let reason): text = "is not \(done): \(reason)"
+        }
+        OutputText.line("! \(quoted: key) \(text)").print()
+    }
+
+    // MARK: After the writes
+
+    /// Reads the keys again, and lists those that still differ and have not been listed yet.
+    func check(_ plan: UndoPlan, _ outcomes: [Bytes: UndoOutcome], saved: String?)
+        async throws(ToolError)
+    {
+        var rest = plan
+        if !outcomes.isEmpty {
+            do throws(ToolError) {
+                let now = try await keys.present(comparedWith: wanted)
+                rest = ProgressLine.during("comparing the keys") {
+                    UndoPlan(old: wanted, present: now, keepsNew: keepsNew)
+                }
+            } catch {
+                throw ToolError(
+                    "the writes have ended, but their result could not be read: \(error.message)"
+                        + (saved.map { ". To check it, repeat the command with --resume \($0)" }
+                            ?? ""))
+            }
+        }
+        let listed = Set(plan.leased.prefix(UndoPlan.linesMax))
+        let conflicts = Set(plan.conflicts)
+        for key in rest.leased where !listed.contains(key) { UndoPlan.showLeased(key) }
+        let differing = rest.changes.filter {
+            !conflicts.contains($0.key) && outcomes[$0.key] ?? .restored == .restored
+        }
+        for change in differing {
+            let reason: String =
+                change.present?.lease ?? 0 == 0
+                ? "it has changed meanwhile" : "it has a lease or a TTL, or its directory has"
+            OutputText.line("! \(quoted: change.key) still differs: \(reason)").print()
+        }
+        func count(_ outcome: UndoOutcome) -> Int { outcomes.values.count { $0 == outcome } }
+        let restored = count(.restored) - differing.count { outcomes[$0.key] != nil }
+        ToolOutput.write(
+            "\(restored) \(done)"
+                + (rest.leased.isEmpty ? "\n" : "; \(rest.leased.count) with leases still differ\n")
+        )
+        let impossible = outcomes.count - count(.restored) - count(.denied) - count(.conflict)
+        let problems = [
+            ("with permission denied", count(.denied)), ("that cannot be \(done)", impossible),
+            (
+                "that have changed meanwhile, and were not overwritten",
+                plan.conflicts.count + count(.conflict)
+            ), ("that still differ", differing.count),
+        ].filter { $0.1 > 0 }.map { "keys \($0): \($1)" }
+        if problems.isEmpty { return }
+        var text = problems.joined(separator: "; ")
+        if !isImport, keys is V3UndoKeys, wanted.absent != nil, !plan.conflicts.isEmpty {
+            text += "\nTo take back the later changes of a key as well, undo that key with "
+            text += "--to \(wanted.revision)."
+        }
+        throw ToolError(text + (saved.map { "\nThe \(kept) stay in \($0)." } ?? ""))
+    }
+}
