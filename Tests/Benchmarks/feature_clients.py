@@ -270,7 +270,7 @@ def started(site, line, output, **names):
         try:
             begin = time.monotonic()
             with subprocess.Popen([path, *words], stdin=subprocess.DEVNULL, stdout=output, stderr=errors,
-                                  env=environment, cwd=site.place) as process:
+                                  env=environment | {"TMPDIR": str(site.place)}, cwd=site.place) as process:
                 process.begin = begin
                 try:
                     yield process

@@ -192,6 +192,14 @@ def start():
 
 
 @pytest.fixture
+def saved(tmp_path, monkeypatch):
+    """The directory in which an undo or an import saves its keys."""
+    (tmp_path / "saved-keys").mkdir()
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "saved-keys"))
+    return tmp_path / "saved-keys"
+
+
+@pytest.fixture
 def closing():
     """Yields a function that registers an object to be closed after the test, even if the test fails."""
     things = []

@@ -148,6 +148,7 @@ def test_scheduled_backup_without_its_copy(reference, start, url, tmp_path):
 
 # MARK: Backups of etcd
 
+@pytest.mark.usefixtures("saved")
 def test_save_from_etcd(reference, closing, tmp_path):
     ca = CA(tmp_path, "authority")
     pair = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")

@@ -1,4 +1,4 @@
-"""A long operation shows a progress line on a terminal after two seconds, and erases it at the end. To make operations
+"""A long operation shows a progress line on a terminal after a second, and erases it at the end. To make operations
 slow, strace delays the system calls on files, and members are paused."""
 
 import contextlib
@@ -205,6 +205,25 @@ def test_transfers(member, tmp_path):
     for terminal in (load, mirror):
         terminal.process.kill()
         terminal.finish(-signal.SIGKILL)
+
+
+@pytest.mark.long
+def test_export_and_import(member, tmp_path):
+    at = ["ctl", "--endpoints", member.client, "--command-timeout", "60s"]
+    directory = tmp_path / "keys"
+    with Client(member.client) as client:
+        for number in range(30):
+            client.put(f"/files/{number}", "value")
+    files = r"\d+ % of 30 files"
+    for pattern, *words in [(f"writing files: {files}", "export", "--prefix", "/files/", "--dir", directory),
+                            (f"reading {directory}: {files}", "diff", directory, "--prefix", "/files/")]:
+        assert "%" not in Terminal(*at, *words, before=slowly(100, "openat")).wait_for(pattern).finish()
+    with stopped(member):
+        terminals = [Terminal(*at, *words).wait_for(TIME) for words in (
+            ["history", "--prefix", "/files/"], ["import", directory, "--prefix", "/copy/", "--dry-run"],
+            ["export", "--prefix", "/files/", "--dir", directory])]
+    for terminal in terminals:
+        assert not re.search(r": \d+s", terminal.finish())
 
 
 def test_lock(member):

@@ -22,15 +22,8 @@ import harness
 from recovery import assert_recovered
 from v3_client import Client, done, prefix_end
 
-pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has neither command")
-
-
-@pytest.fixture(autouse=True)
-def saved(tmp_path, monkeypatch):
-    """The directory in which an undo saves the old keys."""
-    (tmp_path / "saved-keys").mkdir()
-    monkeypatch.setenv("TMPDIR", str(tmp_path / "saved-keys"))
-    return tmp_path / "saved-keys"
+pytestmark = [pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has neither command"),
+              pytest.mark.usefixtures("saved")]
 
 
 def command(member, *words):
@@ -154,9 +147,10 @@ def test_follower_has_no_times_while_it_cannot_prove_that_it_keeps_up():
         harness.eventually(lambda: present() == 400, 30, "a gap")
 
 
-def test_help_of_etcdctl_is_unchanged():
-    assert "\n  history " in harness.run([harness.OURS, "ctl", "--help"]).stdout
-    assert "\n  history " not in harness.run([harness.OURS, "etcdctl", "h"], check=True).stdout
+def test_help_lists_our_commands():
+    for name in ("ctl", "etcdctl"):
+        listed = harness.run([harness.OURS, name, "--help"]).stdout
+        assert all(f"\n  {each} " in listed for each in ("history", "undo", "export", "diff", "import"))
 
 
 def test_abbreviations_are_unchanged(start, tmp_path):
@@ -186,6 +180,18 @@ def state(client, prefix):
         start = page.kvs[-1].key + b"\0"
 
 
+def patch(path, old, new):
+    """Returns the lines of the diff between two values without line feeds."""
+    lines = [f"diff --git a/{path} b/{path}"]
+    if None in (old, new):
+        lines.append(f"{'deleted' if old else 'new'} file mode 100644")
+    lines += [f"--- a/{path}" if old else "--- /dev/null", f"+++ b/{path}" if new else "+++ /dev/null",
+              f"@@ -{1 if old else '0,0'} +{1 if new else '0,0'} @@"]
+    for sign, value in (("-", old), ("+", new)):
+        lines += [sign + value, "\\ No newline at end of file"] if value else []
+    return lines
+
+
 def test_undo(either):
     with Client(either.client) as client:
         lease = client.grant(600).ID
@@ -198,7 +204,7 @@ def test_undo(either):
         client.delete("/p/dead")
         last = client.put("/p/live", "service", lease=lease).header.revision
         assert undo(either, "/p/", "--to", old, "--dry-run").stdout.splitlines()[1:] == [
-            '- "/p/new" "new"', '~ "/p/changed" "new" -> "old"', '+ "/p/deleted" "old"',
+            *patch("p/new", "new", None), *patch("p/changed", "new", "old"), *patch("p/deleted", None, "old"),
             '! "/p/dead" is skipped: it had or has a lease or a TTL',
             '! "/p/live" is skipped: it had or has a lease or a TTL',
             "1 to create, 1 to change, 1 to delete, 2 skipped"]
@@ -240,7 +246,8 @@ def test_undo(either):
         assert f"PUT with lease {lease:x}\n" in ctl(either, "history", "/p/same").stdout
         assert 'with a lease: "/p/same"' in ctl(either, "history", "--prefix", "/p/").stdout
         assert undo(either, "/p/", "--to", old, "--yes").stdout.splitlines()[1:] == [
-            '~ "/p/changed" "other" -> "old", permanent', '~ "/p/same" "old" -> "old", permanent',
+            '# "/p/changed" loses its lease or TTL.', *patch("p/changed", "other", "old"),
+            '# "/p/same" loses its lease or TTL.',
             '! "/p/live" is skipped: it had or has a lease or a TTL',
             "0 to create, 2 to change, 0 to delete, 1 skipped", "2 restored; 1 with leases still differ"]
         done(client.call("LeaseRevoke", ID=lease))
@@ -474,7 +481,7 @@ def test_export_and_import(start, tmp_path):
         for content, error in [(b'{"keys":[{"key":"a","value":"b"},{"key":"c","value":1}]}', "entry 2"),
                                (b'{"keys":[{"key":"a","value":""},{"key":"a","value":""}]}', "repeats"),
                                (b'{"keys":[{"key":"a","value":"\xc4\xe3"}]}', "UTF-8"),
-                               (file.read_bytes()[:-5], "is not a file made by export"), (b"[]", "no list")]:
+                               (file.read_bytes()[:-5], "is neither an export"), (b"[]", "no list")]:
             (tmp_path / "bad").write_bytes(content)
             assert error in ctl(member, "import", tmp_path / "bad", "--yes", code=1).stderr
         assert client.get("/q").header.revision == last
@@ -520,15 +527,6 @@ def test_values_near_the_request_limit(start):
         client.delete("/", range_end="0")
         assert f'! "{too_large}" is not restored' in undo(member, "/", "--to", old, "-y", code=1).stdout
         assert state(client, "/") == {fits: "x" * 1500, "/c": "last"}
-
-
-def test_prompt_shows_where_long_values_differ(start):
-    member = start()
-    with Client(member.client) as client:
-        old = client.put("k", "x" * 500 + "old").header.revision
-        client.put("k", "x" * 500 + "new")
-    shown = undo(member, "k", "--to", old, code=1).stdout
-    assert 'xnew" -> ..."x' in shown and 'xold"' in shown and "--dry-run" in shown
 
 
 def test_undo_to_a_time(start):
@@ -639,16 +637,19 @@ def test_permissions(start):
     assert ctl(member, "get", "/", "--prefix", "--user", "root:r").stdout == "/own/k\nold\n"
     ctl(member, "role", "grant-permission", "app", "read", "/", "--prefix", "--user", "root:r")
     ctl(member, "del", "/own/k", "--user", "ann:a")
+    assert '"/read/k": permission denied' in undo(member, "/", "--to", old, "--dry-run", "--user", "ann:a",
+                                                  code=1).stderr
     partial = undo(member, "/", "--to", old, "--yes", "--user", "ann:a", code=1)
     assert re.findall(r'! "(.*)" is not written', partial.stdout) == ["/read/k", "/secret/k"]
     assert "permission denied: 2" in partial.stderr
     assert ctl(member, "get", "/", "--prefix", "--user", "root:r").stdout == "/own/k\nold\n"
 
 
-def test_manual(start, tmp_path):
+@pytest.mark.parametrize("page", ["undo.md", "transfer.md"])
+def test_manual(start, tmp_path, page):
     member = start()
     (tmp_path / "etcd-swift").symlink_to(harness.OURS)
-    blocks = documents.blocks(documents.MANUAL / "undo.md")
+    blocks = documents.blocks(documents.MANUAL / page)
 
     def without_times(text):
         return re.sub(r"\d{4}-[\d-]+T[\d:.]+Z", "TIME", text)

@@ -30,7 +30,7 @@ def test_every_output_belongs_to_a_test():
             assert block.name not in seen, f"two blocks have the name {block.name}"
             seen.add(block.name)
             # The tests of these blocks find them by their page or by their prefix.
-            if page.name != "undo.md" and not block.name.startswith("config-"):
+            if page.name not in ("undo.md", "transfer.md") and not block.name.startswith("config-"):
                 assert f'"{block.name}"' in tests, f"no test uses the block {block.name} of {page.name}"
 
 

@@ -10,7 +10,8 @@ import pytest
 import harness
 from v3_client import Client
 
-pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has neither command")
+pytestmark = [pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has neither command"),
+              pytest.mark.usefixtures("saved")]
 
 BINARY = b"\xff\x00\x80"
 
@@ -44,7 +45,8 @@ def test_copy_to_both_apis(request, start, source):
     wanted = {key.encode(): value.encode() for key, value in texts.items()}
     wanted |= {b"/app/binary": BINARY, b"/app/_hidden/key": b"h"} if source == "ours" else {}
 
-    shown = ctl(new, "import", "-", "--yes", data=exported.stdout).stdout
+    imported = ctl(new, "import", "-", "--yes", data=exported.stdout)
+    shown = imported.stdout + imported.stderr
     assert all(f'"/app/{name}" is skipped' in shown for name in ("folder/service", "session/key", "folder/"))
     with Client(new.client) as client:
         assert {each.key: each.value for each in client.prefix("/").kvs} == wanted
@@ -57,7 +59,7 @@ def test_copy_to_both_apis(request, start, source):
 
     if source == "etcd":
         binary = json.dumps({"keys": [{"key": "/apple", "value_base64": "//4="}]})
-        assert "is not imported" in ctl(old, "import", "--v2", "-", "--yes", data=binary, code=1).stdout
+        assert "not UTF-8" in ctl(old, "import", "--v2", "-", "--yes", data=binary, code=1).stderr
         assert old.value("/apple") == "other"
     else:
         new.pause()
@@ -104,10 +106,12 @@ def test_names_that_do_not_fit(start):
     member = start()
     member.put("/file", "kept")
     member.put("/folder/key", "kept")
-    file = file_of({"plain": "1", "/x/_h/y": "2", "/a//b": "", "/file/below": "", "/folder": ""})
-    shown = ctl(member, "import", "--v2", "-", "--yes", data=file, code=1).stdout
-    for reason in ('"/a//b" is skipped', "/file is a key", "a directory has its name", "2 imported"):
-        assert reason in shown
+    fitting = {"plain": "1", "/x/_h/y": "2"}
+    for name, reason in [("/a//b", "no empty name"), ("/file/below", "/file is a key"),
+                         ("/folder", "a directory has its name"), ("/deep" * 200, "too deep")]:
+        assert reason in ctl(member, "import", "--v2", "-", "--yes", data=file_of(fitting | {name: ""}), code=1).stderr
+        assert member.get("/plain").status == 404
+    ctl(member, "import", "--v2", "-", "--yes", data=file_of(fitting))
     assert [member.value(key) for key in ("/plain", "/x/_h/y", "/file", "/folder/key")] == ["1", "2", "kept", "kept"]
 
 

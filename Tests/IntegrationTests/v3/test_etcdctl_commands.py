@@ -124,9 +124,10 @@ def play(tool, server):
                     run(f"txn {number}, {form}", ["-w", form, "txn", "-i"], data=text)
         for line in HELP:
             run(f"help: {line}", line.split())
-            # The one flag that etcd's program does not have.
+            # The flag and the commands that etcd's program does not have.
             shown = found[f"help: {line}"][1]
-            shown[:] = [each for each in shown if "-kill-after duration" not in each]
+            shown[:] = [each for each in shown if "-kill-after duration" not in each
+                        and not re.match(r"\s*(history|undo|export|diff|import) +[A-Z]", each)]
         for script in ctl_scripts.STREAMS:
             alone.empty()
             found[f"streams, {script.__name__}"] = as_json(script(Ctl([member]), tool))

@@ -29,7 +29,7 @@ struct V2TransferTests {
             keys: keys("/", "/a", "/a/b", "/c/", "/d/", "/e/../x", "/f", "/g//h", "f", "i/j"))
         let (wanted, omissions) = V2Transfer.nodes(of: file)
         #expect(wanted.pairs.keys.sorted().map(\.text) == ["/a/b", "/d/", "/f", "/i/j"])
-        #expect(omissions.map(\.key.text) == ["/", "/c/", "/e/../x", "/g//h", "f", "/a"])
+        #expect(omissions.map(\.name.text) == ["/", "/c/", "/e/../x", "/g//h", "f", "/a"])
     }
 
     @Test("only etcd's escape of a replaced byte is marked")

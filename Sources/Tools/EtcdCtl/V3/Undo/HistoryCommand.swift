@@ -117,9 +117,12 @@ enum HistoryCommand {
     private static func readOnce(
         _ keys: KeyArguments, from wanted: Int64, keepsValues: Bool, _ context: CommandContext
     ) async throws(GRPCStatus) -> WatchResponse {
-        let present = try await context.cluster.call(
-            RangeRequest(key: keys.key, rangeEnd: keys.end, limit: 1, keysOnly: true),
-            until: context.settings.newDeadline)
+        let present = try await ProgressLine.duringRequest(context.settings.client.waiting) {
+            () async throws(GRPCStatus) in
+            try await context.cluster.call(
+                RangeRequest(key: keys.key, rangeEnd: keys.end, limit: 1, keysOnly: true),
+                until: context.settings.newDeadline)
+        }
         let oldest = try await context.oldestRevision(asking: keys.key)
         var history = WatchResponse(
             header: present.header, compactRevision: oldest > max(1, wanted) ? oldest : 0)

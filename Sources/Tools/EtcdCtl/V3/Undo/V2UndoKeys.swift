@@ -178,28 +178,35 @@ struct V2UndoKeys: UndoKeys {
         for name in key.array.split(separator: Self.slash).dropLast() {
             above += [Self.slash] + Array(name)
             if listing.hasTTL[above] == nil {
-                let directory = try await send("GET", Bytes(above), query: [("quorum", "true")])
+                let directory = try await get(Bytes(above))
                 listing.hasTTL[above] = directory.node?.expiration != nil
             }
             if listing.hasTTL[above] == true, old.pairs[Bytes(above + [Self.slash])]?.lease != 0 {
                 expires = true
             }
         }
-        let query = [("quorum", "true"), ("recursive", "true")]
-        var reply = try await send("GET", key, query: query)
+        var reply = try await get(key, isRecursive: true)
         // A permission for `/a/*` covers `/a/`, but not `/a`.
         if reply.isDenied {
-            reply = try await send("GET", Bytes(key.array + [Self.slash]), query: query)
+            reply = try await get(key + [Self.slash], isRecursive: true)
         }
         // A role can permit a single key, which a recursive read does not accept.
         if reply.isDenied, old.pairs[key] != nil || old.absent?.contains(key) == true {
-            reply = try await send("GET", key, query: [("quorum", "true")])
+            reply = try await get(key)
         }
         if let node = reply.node { _ = add(node, expires: expires, to: &listing.pairs, old) }
         if listing.index == 0 { listing.index = reply.index }
         if reply.isLossy { listing.isLossy = true }
         if reply.hasHidden { listing.hasHidden = true }
         return !reply.isDenied
+    }
+
+    /// Reads a node, and repeats that while a rate limit refuses it.
+    private func get(_ key: Bytes, isRecursive: Bool = false) async throws(ToolError) -> Reply {
+        let query = [("quorum", "true")] + (isRecursive ? [("recursive", "true")] : [])
+        return try await Concurrently.one { () async throws(ToolError) in
+            try await send("GET", key, query: query)
+        }
     }
 
     /// Appends a node and all nodes below it to `pairs`.
@@ -345,6 +352,7 @@ struct V2UndoKeys: UndoKeys {
                     node: nil, index: json["index"]?.unsigned ?? 0, errorCode: code,
                     causeKey: json["cause"]?.bytes ?? .empty)
             }
+            if raw.status == 429 { throw V2Failure(message: "etcdserver: too many requests") }
             if raw.status == 404 {
                 throw V2Failure(message: "the endpoint does not serve the v2 API (status 404)")
             }
