@@ -41,7 +41,10 @@ extension Bytes {
     /// form `$'\x00'`, which needs bash or zsh.
     package var shellText: String {
         let text = text
-        guard Bytes(text) == self, !array.contains(where: { $0 < 32 || $0 == 127 }) else {
+        let hasControls = text.unicodeScalars.contains {
+            [.control, .format].contains($0.properties.generalCategory)
+        }
+        guard Bytes(text) == self, !hasControls else {
             let escaped = array.map { byte in
                 (32..<127).contains(byte) && !"'\\".utf8.contains(byte)
                     ? String(Unicode.Scalar(byte))

@@ -143,6 +143,10 @@ def test_mistakes(place):
             ("import leased.json --prefix /test/ --prune", 1, "keep their names")]:
         assert reason in place.ctl(*words.split(), "--yes", code=code).stderr.decode()
     assert place.revision() == revision
+    place.put("/ci/.gitlab-ci.yml", "1")
+    place.write("ci", {".gitlab-ci.yml": b"1", "key": b"1"})
+    assert b"cannot have stay: 1" in place.ctl("import", "ci", "--prefix", "/ci/", "--prune", "--yes").stdout
+    assert place.keys("/ci/") == place.files("ci")
     for words, code in [("diff", 2), ("diff pay --prefix", 2), ("diff pay --prefx /prod/", 2), ("diff pay", 128),
                         ("diff missing --prefix /prod/pay/", 2), ("diff none --prefix /prod/pay/", 1),
                         ("export /prod/pay/key --dir out", 128), ("export --prefix /prod/pay --dir out", 128)]:
@@ -196,7 +200,8 @@ def test_forbidden_key_stops_the_import(place, count):
 @pytest.mark.long
 @everywhere("ours-v2", "etcd-v2")
 def test_forbidden_v2_key_stops_the_import(place):
-    rights = {"kv": {"read": ["/p/*"], "write": ["/p/own/*", "/p/single"]}}
+    both = ["/a/x/*", "/a/y/*"]
+    rights = {"kv": {"read": ["/p/*", *both], "write": ["/p/own/*", "/p/single", *both]}}
     for path, body in [("users/root", {"user": "root", "password": "r"}), ("roles/guest", {"role": "guest"}),
                        ("roles/app", {"role": "app", "permissions": rights}),
                        ("users/app", {"user": "app", "password": "p", "roles": ["app"]}), ("enable", {})]:
@@ -212,6 +217,9 @@ def test_forbidden_v2_key_stops_the_import(place):
     # Without the whole listing, nobody knows whether there are other keys.
     place.write("top/p", place.files("p"))
     place.ctl("diff", "top", "--prefix", "/", "--user", "app:p", code=2)
+    apart = json.dumps({"keys": [{"key": f"/a/{name}/key", "value": "1"} for name in "xy"]}).encode()
+    place.undo(place.ctl("import", "-", "--user", "app:p", "--yes", data=apart), "--password", "p")
+    assert place.ctl("diff", "-", "--user", "app:p", data=apart, code=1).stdout.count(b"new file") == 2
 
 
 @pytest.mark.long
@@ -269,14 +277,14 @@ def test_killed_import(start, tmp_path, closing, flags, resumes):
     place.member.start(extra=["--rate-limit-per-user", "0"]).wait_ready()
     last = max(files)
     assert last not in place.keys("/p/")
-    place.put("/p/" + last, "meanwhile")
-    place.put("/p/other", "meanwhile")
+    others = dict.fromkeys(["other", last] if resumes else ["other"], b"meanwhile")
+    for key, value in others.items():
+        place.put("/p/" + key, value)
     place.ctl("compaction", place.revision())
-    others = {last: b"meanwhile", "other": b"meanwhile"}
     if resumes:
         assert f'"/p/{last}" has changed meanwhile'.encode() in place.ctl(*words, *resume, code=1).stdout
         assert place.keys("/p/") == files | others
-    place.ctl("undo", *resume, "--yes", code=1)
+    place.ctl("undo", *resume, "--yes", code=int(resumes))
     assert place.keys("/p/") == others | {"surplus": b"old", "d/00000": b"old"}
 
 
@@ -291,6 +299,16 @@ def test_v2_key_and_directory_change_places(place):
     refused = place.ctl(*words, code=1).stderr
     assert b"/p/a is a key" in refused and b"a directory has its name" in refused
     assert b"/p/a is a key" in place.ctl("import", "p", "--prefix", "/p/a/deeper", "--yes", code=1).stderr
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TMPDIR", str(place.directory / "missing"))
+        assert b"TMPDIR" in place.ctl(*words, "--prune", code=1).stderr
+    place.put("/p/b/service", "alive", expires=True)
+    assert b"TTL" in place.ctl(*words, "--prune", code=1).stderr
+    place.delete("/p/b/service")
+    assert place.keys("/p/") == before
+    place.member.put("/session", "", dir="true", ttl="600")
+    for prefix in ("/session", "/session/deeper"):
+        assert b"would expire" in place.ctl("import", "p", "--prefix", prefix, "--yes", code=1).stderr
     imported = place.ctl(*words, "--prune")
     assert place.keys("/p/") == place.files("p")
     place.undo(imported)

@@ -246,8 +246,8 @@ def test_undo(either):
         assert f"PUT with lease {lease:x}\n" in ctl(either, "history", "/p/same").stdout
         assert 'with a lease: "/p/same"' in ctl(either, "history", "--prefix", "/p/").stdout
         assert undo(either, "/p/", "--to", old, "--yes").stdout.splitlines()[1:] == [
-            '# "/p/changed" loses its lease or TTL.', *patch("p/changed", "other", "old"),
-            '# "/p/same" loses its lease or TTL.',
+            '# "/p/changed" loses its lease or TTL for good.', *patch("p/changed", "other", "old"),
+            '# "/p/same" loses its lease or TTL for good.',
             '! "/p/live" is skipped: it had or has a lease or a TTL',
             "0 to create, 2 to change, 0 to delete, 1 skipped", "2 restored; 1 with leases still differ"]
         done(client.call("LeaseRevoke", ID=lease))

@@ -110,6 +110,21 @@ struct DiffTests {
         #expect(text(changes).hasSuffix(Bytes("-a\n+\u{FEFF}a\r\n+") + [0xD6, 0xD0, 10]))
     }
 
+    @Test(
+        "a key that cannot be a file is a comment", arguments: ["", "a//b", "d/", "../x", ".git"])
+    func unusualKeys(path: String) {
+        let lines = text([change(nil, Bytes("new\n"), key: Bytes("/p/" + path))]).text
+            .split(separator: "\n")
+        #expect(lines.allSatisfy { $0.hasPrefix("# ") } && lines.last == "# +new")
+    }
+
+    @Test("a zero byte does not hide the changes of a long document")
+    func zeroByte() {
+        let start = "\0\n" + String(repeating: "line\n", count: 2_000)
+        #expect(
+            text([change(Bytes(start + "a\n"), Bytes(start + "b\n"))]).text.hasSuffix("-a\n+b\n"))
+    }
+
     @Test("a shortened diff has whole patches, and counts exactly what it leaves out")
     func omissions() {
         let long = Bytes((0..<2_000).map { "\($0)\n" }.joined())

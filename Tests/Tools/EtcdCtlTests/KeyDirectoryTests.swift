@@ -147,7 +147,11 @@ struct KeyDirectoryTests {
         #expect(
             #expect(throws: ToolError.self) { try read() }?.message.contains("not finished") == true
         )
+        #expect(throws: ToolError.self) { try KeyDirectory(path + "/b").keys(below: prefix) }
         unlink(path + "/b/.gitkeep")
+        #expect(await export(keys("a", "b")) == nil)
+        try write("", to: "keys/inner/.etcd-export-unfinished")
+        #expect(throws: ToolError.self) { try read() }
         #expect(await export(keys("a", "b")) == nil)
         #expect(try read() == keys("a", "b").pairs)
     }
@@ -160,7 +164,9 @@ struct KeyDirectoryTests {
         for text in ["/prod/pay", "/v1", "/支付"] {
             #expect(throws: ToolError.self) { try KeyPath.prefix(Bytes(text), isV2: false) }
         }
-        #expect(try KeyPath.prefix(Bytes("a//b"), isV2: true).text == "/a/b/")
-        #expect(throws: ToolError.self) { try KeyPath.prefix(Bytes("/a/.."), isV2: true) }
+        #expect(try KeyPath.prefix(Bytes("a/b"), isV2: true).text == "/a/b/")
+        for text in ["/a/..", "/prod//"] {
+            #expect(throws: ToolError.self) { try KeyPath.prefix(Bytes(text), isV2: true) }
+        }
     }
 }

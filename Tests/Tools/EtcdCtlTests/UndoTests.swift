@@ -236,6 +236,7 @@ struct UndoTests {
 
     @Test("keys in suggested commands keep their bytes")
     func quoting() {
+        #expect(Bytes("\u{9B}\u{202E}").shellText == #"$'\xc2\x9b\xe2\x80\xae'"#)
         #expect(Bytes("it's").shellText == #"'it'\''s'"#)
         #expect(Bytes([0x2F, 0xFF, 0x0A, 0x27]).shellText == #"$'/\xff\x0a\x27'"#)
     }

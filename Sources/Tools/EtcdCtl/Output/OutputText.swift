@@ -61,6 +61,9 @@ struct OutputText: ExpressibleByStringInterpolation, Sendable {
 
     func print() { ToolOutput.write(bytes) }
 
+    /// Writes the text to standard error.
+    func printAsNote() { ToolOutput.writeError(Bytes(bytes).text) }
+
     struct StringInterpolation: StringInterpolationProtocol {
         var bytes: [UInt8] = []
 

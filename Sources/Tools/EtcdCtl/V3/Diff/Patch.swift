@@ -7,7 +7,7 @@ import RuntimeCore
 /// A unified diff from the present value of a key to its new one. It has no control codes.
 struct Patch {
     private static let contextLines = 3
-    /// The lines of a longer value with zero bytes are not worth reading.
+    /// Longer hunks with zero bytes are not worth reading.
     private static let binaryBytesMax = 4 << 10
 
     let change: UndoChange
@@ -32,33 +32,32 @@ struct Patch {
         let new: Bytes? = change.value
         var text = OutputText()
         if change.present?.lease ?? 0 != 0 {
-            text.add(line: "# \(quoted: change.key) loses its lease or TTL.")
+            text.add(line: "# \(quoted: change.key) loses its lease or TTL for good.")
         }
         if old == new { return text }
         let values: [Bytes] = [old ?? .empty, new ?? .empty]
-        let isEmpty = values.allSatisfy(\.isEmpty)
-        if path.isEmpty || change.key.namesV2Directory {
-            let verb: String = old == nil ? "created" : new == nil ? "deleted" : "changed"
-            text.add(line: "# \(quoted: change.key) is \(verb).")
-            if isEmpty { return text }
-        }
-        let isBinary = values.contains {
-            $0.count > Self.binaryBytesMax && $0.firstIndex(of: 0) != nil
-        }
-        var hunks = isBinary ? [] : self.hunks()
-        let isEncoded = !isForTerminal && (isBinary || !hunks.allSatisfy(Self.isHarmless))
+        var hunks = self.hunks()
+        let isBinary =
+            hunks.reduce(0) { $0 + $1.count } > Self.binaryBytesMax
+            && hunks.contains { $0.firstIndex(of: 0) != nil }
+        let isEncoded = !isForTerminal && !hunks.allSatisfy(Self.isHarmless)
+        // git would reject the whole patch because of one such path.
+        let isFile = KeyPath.flaw(of: path) == nil
         if isBinary {
-            text.add("# \(quoted: change.key) is binary, and is not shown: ")
-            text.add(line: "\(values[0].count) bytes are replaced by \(values[1].count).")
-        } else if isEncoded {
-            text.add(line: "# \(quoted: change.key) has control codes. With escapes, it reads:")
+            text.add("# \(quoted: change.key) is binary, and is \(change.verb): ")
+            text.add(line: "\(values[0].count) -> \(values[1].count) bytes, which are not shown.")
+            hunks = []
+        } else if isEncoded || !isFile {
+            let reason: String = isFile ? "has control codes" : "cannot be a file"
+            text.add(line: "# \(quoted: change.key) \(reason), and is \(change.verb).")
             for line in hunks { text.add(line: "# \(Self.escaped(line))") }
             hunks = []
         }
+        guard isFile else { return text }
         text.add(line: "diff --git \(name("a/")) \(name("b/"))")
         if old == nil { text.add(line: "new file mode 100644") }
         if new == nil { text.add(line: "deleted file mode 100644") }
-        if isEncoded || isEmpty { text.add(BinaryPatch.index(from: old, to: new)) }
+        if isEncoded || lines.edits.isEmpty { text.add(BinaryPatch.index(from: old, to: new)) }
         if isEncoded { text.add(BinaryPatch.content(from: values[0], to: values[1])) }
         if hunks.isEmpty { return text }
         text.add(line: "--- \(old == nil ? "/dev/null" : name("a/"))")

@@ -43,9 +43,8 @@ struct Preview {
                 }
             }
             if omitted.keys < UndoPlan.linesMax {
-                let verb: String =
-                    change.present == nil ? "created" : change.value == nil ? "deleted" : "changed"
-                names.add(line: "#   \(quoted: change.key) is \(verb): +\(added) -\(removed)")
+                names.add(
+                    line: "#   \(quoted: change.key) is \(change.verb): +\(added) -\(removed)")
             }
             omitted = (omitted.keys + 1, omitted.added + added, omitted.removed + removed)
         }

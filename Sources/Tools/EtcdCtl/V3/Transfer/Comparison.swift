@@ -20,10 +20,8 @@ struct Comparison {
     /// The keys of the source. `absent` has those that are to be deleted.
     private(set) var wanted: KeySet
     let present: KeySet
-    /// The keys below the prefix that the source lacks, without those that have a lease.
-    private(set) var surplus: [Bytes] = []
-    /// The number of keys below the prefix that the source lacks, and that have a lease.
-    private(set) var leasedCount = 0
+    /// What the diff does not show about the keys that the source lacks.
+    private(set) var notes = OutputText()
 
     /// - Parameters:
     ///   - deletes: whether the surplus keys are to be deleted.
@@ -31,8 +29,10 @@ struct Comparison {
     init(_ invocation: ToolInvocation, deletes: Bool, mayBeEmpty: Bool) async throws(ToolError) {
         let isV2 = invocation.isOn("v2")
         let name = invocation.arguments[0]
-        let source: KeyFile
-        (source, prefix) = try Self.read(name, invocation, isWhole: deletes)
+        let isDirectory = name != "-" && (try? PosixFileSystem().info(name))?.isDirectory == true
+        let given = ArgumentText.bytes(invocation.text("prefix"))
+        prefix = invocation.isGiven("prefix") ? try KeyPath.prefix(given, isV2: isV2) : nil
+        let source = try Self.read(name, isDirectory: isDirectory, below: prefix, isWhole: deletes)
         wanted = source.keys
         if isV2 {
             let (nodes, flaws) = V2Transfer.nodes(of: source)
@@ -41,12 +41,12 @@ struct Comparison {
             }
             wanted = nodes
         } else {
-            var notes = OutputText()
-            if source.isV2Listing { notes.add(line: "The v3 API is used, unless you give --v2.") }
-            for directory in source.directories {
-                notes.add(V2Transfer.skipped(directory, "the v3 API has no directories"))
+            if source.isV2Listing {
+                ToolOutput.writeError("The v3 API is used, unless you give --v2.\n")
             }
-            ToolOutput.writeError(Bytes(notes.bytes).text)
+            for directory in source.directories {
+                V2Transfer.skipped(directory, "the v3 API has no directories").printAsNote()
+            }
         }
         if let prefix { wanted = try Self.select(wanted, below: prefix, of: name) }
         let hasKeys = wanted.pairs.values.contains {
@@ -66,28 +66,27 @@ struct Comparison {
         }
         present = try await keys.present(comparedWith: wanted)
         guard let prefix else { return }
-        if deletes, !present.hasHidden { ToolOutput.writeError(V2Transfer.hiddenNote) }
-        findSurplus(below: prefix, isV2: isV2, sparesHidden: source.isV2Listing)
+        if deletes, !present.v2.hasHidden { ToolOutput.writeError(V2Transfer.hiddenNote) }
+        let surplus = findSurplus(below: prefix, isV2: isV2) { name in
+            isDirectory ? KeyPath.isOfTool(name) : source.isV2Listing && name.hasPrefix(Bytes("_"))
+        }
         wanted.absent = deletes ? Set(surplus) : []
+        if !deletes { note("that the source lacks stay, unless you give --prune", surplus) }
     }
 
-    /// Returns the keys of a directory or a file, and the prefix.
+    /// Returns the keys of a directory or a file.
     ///
     /// - Parameter isWhole: whether the source must have all keys below the prefix.
-    private static func read(_ name: String, _ invocation: ToolInvocation, isWhole: Bool)
-        throws(ToolError) -> (KeyFile, Bytes?)
+    private static func read(_ name: String, isDirectory: Bool, below prefix: Bytes?, isWhole: Bool)
+        throws(ToolError) -> KeyFile
     {
-        let given = ArgumentText.bytes(invocation.text("prefix"))
-        let prefix: Bytes? =
-            invocation.isGiven("prefix")
-            ? try KeyPath.prefix(given, isV2: invocation.isOn("v2")) : nil
-        if name != "-", (try? PosixFileSystem().info(name))?.isDirectory == true {
+        if isDirectory {
             guard let prefix else {
                 throw .arguments(
                     "\(name) is a directory. Give --prefix with the start of its keys, such as "
                         + "--prefix /prod/pay/")
             }
-            return (KeyFile(keys: try KeyDirectory(name).keys(below: prefix)), prefix)
+            return KeyFile(keys: try KeyDirectory(name).keys(below: prefix))
         }
         let file = try KeyFile(path: name)
         if isWhole, prefix != nil, file.isExcerpt || file.attempt != nil {
@@ -95,7 +94,7 @@ struct Comparison {
                 "\(name) has only some of the keys that were selected, so it does not tell which "
                     + "keys should be deleted. Omit --prefix and --prune to use only its keys.")
         }
-        return (file, prefix)
+        return file
     }
 
     private static func select(_ all: KeySet, below prefix: Bytes, of name: String)
@@ -113,26 +112,38 @@ struct Comparison {
         return KeySet(revision: all.revision, pairs: all.pairs.filter { $0.key.hasPrefix(prefix) })
     }
 
-    /// - Parameter sparesHidden: whether the source cannot show names that begin with `_`.
-    private mutating func findSurplus(below prefix: Bytes, isV2: Bool, sparesHidden: Bool) {
+    /// Returns the keys below the prefix that the source lacks, and that may be deleted.
+    ///
+    /// - Parameter isIgnored: whether the source never shows a key that has this name in its path.
+    private mutating func findSurplus(below prefix: Bytes, isV2: Bool, isIgnored: (Bytes) -> Bool)
+        -> [Bytes]
+    {
+        var surplus: [Bytes] = []
+        var leased: [Bytes] = []
+        var ignored: [Bytes] = []
         for (key, pair) in present.pairs where wanted.pairs[key] == nil && key.hasPrefix(prefix) {
-            if sparesHidden,
-                KeyPath.names(in: key.dropFirst(prefix.count)).contains(where: {
-                    $0.hasPrefix(Bytes("_"))
-                })
+            // A v2 directory is deleted only if a key takes its name, or that of a parent.
+            if isV2, key.namesV2Directory,
+                !KeyPath.parents(of: [key]).contains(where: { wanted.pairs[$0] != nil })
             {
                 continue
             }
-            // A v2 directory is deleted only if a key takes its name, or that of a parent.
-            if isV2, key.namesV2Directory {
-                if pair.lease != 0
-                    || !KeyPath.parents(of: [key]).contains(where: { wanted.pairs[$0] != nil })
-                {
-                    continue
-                }
+            if pair.lease != 0 {
+                leased.append(key)
+            } else if KeyPath.names(in: key.dropFirst(prefix.count)).contains(where: isIgnored) {
+                ignored.append(key)
+            } else {
+                surplus.append(key)
             }
-            if pair.lease == 0 { surplus.append(key) } else { leasedCount += 1 }
         }
+        note("with a lease or a TTL stay", leased)
+        note("with names that the source cannot have stay", ignored)
+        return surplus
+    }
+
+    private mutating func note(_ text: String, _ keys: [Bytes]) {
+        guard let first = keys.min() else { return }
+        notes.add(line: "Keys \(text): \(keys.count), such as \(quoted: first)")
     }
 
     /// The changes that give the cluster the keys of the source.

@@ -27,6 +27,12 @@ enum DiffCommand {
         let plan = comparison.plan
         let preview = Preview(plan.changes, below: comparison.prefix ?? .empty, isWhole: true)
         try ToolOutput.writeWhole(preview.text.bytes)
+        comparison.notes.printAsNote()
+        if let first = plan.leased.first {
+            OutputText.line(
+                "Keys that had a lease in the source are not compared: \(plan.leased.count), such as \(quoted: first)"
+            ).printAsNote()
+        }
         if comparison.prefix == nil {
             ToolOutput.writeError(
                 "Only the keys of the file were compared. To find other keys, too, give --prefix.\n"

@@ -44,11 +44,13 @@ struct DirectoryExport {
         try await account(for: stale, in: directory)
         let existing = Set(before.files)
         let changed = try compare(pairs, with: existing, in: directory)
-        if before.isUnfinished || !changed.isEmpty || !stale.isEmpty {
+        if !before.unfinished.isEmpty || !changed.isEmpty || !stale.isEmpty {
+            let isMarked = before.unfinished.contains(KeyPath.unfinished)
             try directory.at(KeyPath.unfinished) { parent, name throws(FileError) in
-                try parent.write(name, .empty, replacing: before.isUnfinished, mark: 0)
+                try parent.write(name, .empty, replacing: isMarked, mark: 0)
             }
-            try remove(stale, for: paths, in: directory, before)
+            let markers = before.unfinished.filter { $0 != KeyPath.unfinished }
+            try remove(stale + markers, for: paths, in: directory, before)
             try write(changed, replacing: existing, in: directory)
             try check(paths, in: directory)
             try directory.at(KeyPath.unfinished) { parent, name throws(FileError) in

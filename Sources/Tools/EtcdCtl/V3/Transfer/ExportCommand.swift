@@ -102,8 +102,7 @@ enum ExportCommand {
         let summary = try await export.write(found, to: name)
         let leased = found.pairs.values.filter { $0.lease != 0 }.map(\.key).radixSorted()
         for key in leased.prefix(UndoPlan.linesMax) {
-            ToolOutput.writeError(
-                Bytes(V2Transfer.skipped(key, "it has a lease or a TTL").bytes).text)
+            V2Transfer.skipped(key, "it has a lease or a TTL").printAsNote()
         }
         ToolOutput.writeError(
             "\(found.pairs.count - leased.count) exported at \(isV2 ? "index" : "revision") "

@@ -47,17 +47,10 @@ enum ImportCommand {
                     + "below it")
         }
         let comparison = try await Comparison(invocation, deletes: prunes, mayBeEmpty: false)
-        var notes = OutputText()
-        if !prunes, let first = comparison.surplus.min() {
-            notes.add("Keys that the source lacks stay, unless you give --prune: ")
-            notes.add(line: "\(comparison.surplus.count), such as \(quoted: first)")
-        }
-        if prunes, comparison.leasedCount > 0 {
-            notes.add(line: "Keys with a lease or a TTL are not deleted: \(comparison.leasedCount)")
-        }
         return Importation(
             keys: comparison.keys, wanted: comparison.wanted, present: comparison.present,
-            plan: comparison.plan, prefix: comparison.prefix, notes: notes, invocation: invocation)
+            plan: comparison.plan, prefix: comparison.prefix, notes: comparison.notes,
+            invocation: invocation)
     }
 
     /// Prepares `import --resume`. The saved file takes the place of the source, so the user can add
@@ -81,7 +74,8 @@ enum ImportCommand {
         let keys = try await attempt.keys(savedAt: path, invocation)
         let present = try await keys.present(comparedWith: file.keys)
         try attempt.start.check(present)
-        ToolOutput.write("Continuing with the keys in \(path):\n")
+        let source: String = invocation.arguments.first.map { ", without reading \($0)" } ?? ""
+        ToolOutput.write("Continuing with the keys in \(path)\(source):\n")
         return Importation(
             keys: keys, wanted: file.keys, present: present,
             plan: UndoPlan(old: file.keys, present: present, start: attempt.start), prefix: prefix,

@@ -45,7 +45,9 @@ struct Importation {
             try refuse(changed: try await keys.writeAtOnce(plan.changes))
             outcomes = Dictionary(uniqueKeysWithValues: plan.changes.map { ($0.key, .restored) })
         } else {
-            if saved == nil { saved = await save() }
+            // v2 keys have no history, so the file is the only copy of the old values.
+            let isNeeded = keys is V2UndoKeys && plan.changes.contains { $0.present != nil }
+            if saved == nil { saved = try await save(isNeeded: isNeeded) }
             if let saved {
                 ToolOutput.writeError("If this is interrupted, repeat it with --resume \(saved)\n")
             }
@@ -85,10 +87,7 @@ struct Importation {
         if isAtomic { return }
         // The answer may have taken long, and a conflict is better found before the first write.
         let now = try await keys.present(comparedWith: wanted)
-        try refuse(
-            changed: plan.changes.filter {
-                now.pairs[$0.key]?.modRevision ?? 0 != $0.expectedRevision
-            }.map(\.key))
+        try refuse(changed: plan.changes.filter { $0.isOutdated(by: now) }.map(\.key))
     }
 
     private func refuse(changed: [Bytes]) throws(ToolError) {
@@ -100,7 +99,9 @@ struct Importation {
     }
 
     /// Saves the new and the old state of the changed keys, and returns the path of that file.
-    private func save() async -> String? {
+    ///
+    /// - Parameter isNeeded: whether a failure is an error.
+    private func save(isNeeded: Bool) async throws(ToolError) -> String? {
         var file = KeyFile(keys: KeySet(revision: present.revision, absent: []))
         var replaced: [Bytes: KeyValue] = [:]
         for change in plan.changes {
@@ -116,7 +117,9 @@ struct Importation {
         // An undo also deletes the v2 directories that the keys have created.
         for parent in isV2 ? KeyPath.parents(of: file.keys.pairs.keys) : [] {
             let key = parent + [KeyPath.slash]
-            guard key.count > 1, key.hasPrefix(top), present.pairs[key] == nil else { continue }
+            guard key.count > 1, key.hasPrefix(top), present.pairs[key] == nil,
+                !present.v2.unlisted.contains(parent)
+            else { continue }
             file.keys.pairs[key] = KeyValue(key: key)
         }
         do {
@@ -128,17 +131,18 @@ struct Importation {
                 replaced: replaced)
             return try file.save(for: cluster)
         } catch {
-            ToolOutput.writeError(
-                "Warning: no file for --resume and for an undo is saved: "
-                    + "\((error as? ToolError)?.message ?? "\(error)"). Set TMPDIR to a writable "
-                    + "directory.\n")
+            let text =
+                "cannot save the changes for --resume and for an undo: "
+                + "\((error as? ToolError)?.message ?? "\(error)"). Set TMPDIR to a writable directory."
+            if isNeeded { throw ToolError("\(text) Nothing was changed.") }
+            ToolOutput.writeError("Warning: \(text)\n")
             return nil
         }
     }
 
     // MARK: After the writes
 
-    /// Prints the command that takes back this import, and no other change. The saved file is
+    /// Prints the command that takes back this import. The saved file is
     /// deleted if that command does not need it.
     private func showUndo(saved: String?, keepsFile: Bool = false) async {
         var command: String
@@ -147,7 +151,7 @@ struct Importation {
             if let saved { try? PosixFileSystem().remove(saved) }
         } else {
             var path = saved
-            if path == nil { path = await save() }
+            if path == nil { path = try? await save(isNeeded: false) }
             guard let path else { return }
             command = undoCommand(of: path)
             command +=

@@ -12,8 +12,8 @@ final class KeyDirectory {
         /// The paths in the order of their bytes.
         var files: [Bytes] = []
         var directories: [Bytes] = []
-        /// Whether an export has ended before it had written all files.
-        var isUnfinished = false
+        /// The marker files of exports that have ended before they had written all files.
+        var unfinished: [Bytes] = []
     }
 
     /// The size of the largest file that is taken for a value.
@@ -43,7 +43,7 @@ final class KeyDirectory {
             for (name, kind) in try at(
                 start, { parent, _ throws(FileError) in try parent.entries() })
             {
-                if name == KeyPath.unfinished { listing.isUnfinished = true }
+                if name == KeyPath.unfinished { listing.unfinished.append(start + name) }
                 if KeyPath.isOfTool(name) { continue }
                 let path = start + name
                 switch kind {
@@ -73,10 +73,13 @@ final class KeyDirectory {
     /// Returns the content of all files, each with `prefix` before its path.
     func keys(below prefix: Bytes) throws(ToolError) -> KeySet {
         let listing = try list()
-        guard !listing.isUnfinished else {
+        let files = PosixFileSystem()
+        let above = KeyPath.parents(of: [Bytes(files.resolved(name) ?? "")])
+            .map { "\($0.text)/\(KeyPath.unfinished.text)" }.filter { (try? files.info($0)) != nil }
+        if let marker = listing.unfinished.first.map({ "\(name)/\($0.text)" }) ?? above.first {
             throw ToolError(
-                "an export to \(name) has not finished, so files may be missing or incomplete. "
-                    + "Repeat it, or restore the files and delete \(KeyPath.unfinished.text).")
+                "an export has not finished, so files may be missing or incomplete. Repeat it, or "
+                    + "restore the files and delete \(Bytes(marker).shellText)")
         }
         let progress = ProgressLine("reading \(name)", of: listing.files.count, unit: "files")
         defer { progress.finish() }

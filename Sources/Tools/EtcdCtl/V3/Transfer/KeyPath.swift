@@ -39,7 +39,8 @@ enum KeyPath {
         }
     }
 
-    private static func flaw(of path: Bytes) -> String? {
+    /// Returns why a path cannot be that of a file; `nil` if it can.
+    static func flaw(of path: Bytes) -> String? {
         if path.isEmpty { return "it is the prefix itself, so its file would have no name" }
         if path.count > bytesMax { return "its path would be longer than \(bytesMax) bytes" }
         if path.firstIndex(of: 0) != nil { return "a path cannot have a zero byte" }
@@ -90,8 +91,10 @@ enum KeyPath {
     static func prefix(_ given: Bytes, isV2: Bool) throws(ToolError) -> Bytes {
         if isV2 {
             let names = given.array.split(separator: slash)
-            guard !names.contains(where: { $0.count <= 2 && $0.allSatisfy { $0 == 46 } }) else {
-                throw .arguments("a v2 path has no name . or ..")
+            let isClean = !names.contains { $0.count <= 2 && $0.allSatisfy { $0 == 46 } }
+            // The member would drop an empty name, which is what an unset variable leaves.
+            guard isClean, !given.text.utf8.contains([slash, slash]) else {
+                throw .arguments("the v2 path \(given.shellText) has //, or a name . or ..")
             }
             return Bytes([slash] + names.flatMap { $0 + [slash] })
         }
@@ -102,21 +105,5 @@ enum KeyPath {
                     + (given + [slash]).shellText)
         }
         return given
-    }
-}
-
-extension Bytes {
-    func hasPrefix(_ start: Bytes) -> Bool { prefix(start.count) == start }
-
-    func hasSuffix(_ end: Bytes) -> Bool {
-        count >= end.count && dropFirst(count - end.count) == end
-    }
-
-    static func + (left: Bytes, right: Bytes) -> Bytes {
-        var bytes: [UInt8] = []
-        bytes.reserveCapacity(left.count + right.count)
-        bytes.append(contentsOf: left)
-        bytes.append(contentsOf: right)
-        return Bytes(bytes)
     }
 }

@@ -25,7 +25,7 @@ enum V2Transfer {
     ) async throws(ToolError) {
         let source = try await V2UndoKeys(settings, path: path, isTransfer: true)
         let (found, isLossy) = try await source.read(comparedWith: KeySet())
-        let isRoot = path.array.allSatisfy { $0 == V2UndoKeys.slash }
+        let isRoot = path.array.allSatisfy { $0 == KeyPath.slash }
         if found.pairs.isEmpty, !isRoot {
             throw ToolError("there is no v2 key or directory \(path.shellText)")
         }
@@ -42,7 +42,7 @@ enum V2Transfer {
             notes += "Directories without keys to import, which only import --v2 creates: "
             notes += "\(file.directories.count)\n"
         }
-        if !found.hasHidden { notes += hiddenNote }
+        if !found.v2.hasHidden { notes += hiddenNote }
         try write(file, notes)
         if !unreadable.isEmpty {
             throw ToolError(
@@ -60,7 +60,7 @@ enum V2Transfer {
                 "these keys cannot be read",
                 unreadable.map { Obstacle(name: $0, reason: V2UndoKeys.notUTF8) })
         }
-        if !found.hasHidden { ToolOutput.writeError(hiddenNote) }
+        if !found.v2.hasHidden { ToolOutput.writeError(hiddenNote) }
         if let first = file.directories.first {
             ToolOutput.writeError(
                 "Directories without keys are skipped: \(file.directories.count), such as "
@@ -113,10 +113,9 @@ enum V2Transfer {
     /// Returns the content of a file as `V2UndoKeys` names it, and the keys that a tree cannot
     /// have. A key gets a slash at its start if it lacks one, and is never renamed otherwise.
     static func nodes(of file: KeyFile) -> (wanted: KeySet, flaws: [Obstacle]) {
-        let slash = V2UndoKeys.slash
+        let slash = KeyPath.slash
         var wanted = KeySet()
         var flaws: [Obstacle] = []
-        var parents: Set<Bytes> = []
         let pairs = file.keys.pairs.values + file.directories.map { KeyValue(key: $0) }
         for var pair in pairs.sorted(byKey: { $0.key }) {
             let name = pair.key
@@ -135,12 +134,10 @@ enum V2Transfer {
                     Obstacle(name: name, reason: "the file also has it with a slash at its start"))
             } else {
                 wanted.pairs[pair.key] = pair
-                for end in 1..<pair.key.count where pair.key[end] == slash && pair.lease == 0 {
-                    parents.insert(pair.key.prefix(end))
-                }
             }
         }
-        for key in parents.sorted() where wanted.pairs.removeValue(forKey: key) != nil {
+        let parents = KeyPath.parents(of: wanted.pairs.values.filter { $0.lease == 0 }.map(\.key))
+        for key in parents.radixSorted() where wanted.pairs.removeValue(forKey: key) != nil {
             flaws.append(Obstacle(name: key, reason: "other keys need a directory with its name"))
         }
         return (wanted, flaws)

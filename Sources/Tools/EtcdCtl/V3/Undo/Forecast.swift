@@ -127,15 +127,29 @@ extension V2UndoKeys {
         func exists(_ key: Bytes) -> Bool { present.pairs[key] != nil && !deleted.contains(key) }
         let puts = changes.filter { $0.value != nil }
         let files = KeyPath.parents(of: puts.map(\.key)).filter(exists)
+        let changed = Set(changes.map(\.key))
+        let staying = present.pairs.values.filter { !changed.contains($0.key) }
+        let expiring = present.v2.expiringParents.union(
+            staying.filter { $0.lease != 0 && $0.key.namesV2Directory }
+                .map { $0.key.prefix($0.key.count - 1) })
         for change in puts where !forecast.isFull {
             if cannotStore(change) { forecast.add(change, Self.notUTF8) }
             if exists(change.key + [KeyPath.slash]) {
                 forecast.add(change, "a directory has its name")
             }
-            if !files.isEmpty,
-                let file = KeyPath.parents(of: [change.key]).first(where: files.contains)
-            {
-                forecast.add(change, Self.notADirectoryText(file))
+            if files.isEmpty, expiring.isEmpty { continue }
+            for parent in KeyPath.parents(of: [change.key]) {
+                if files.contains(parent) { forecast.add(change, Self.notADirectoryText(parent)) }
+                if expiring.contains(parent) {
+                    forecast.add(change, "it would expire with the directory \(parent.shellText)")
+                }
+            }
+        }
+        if deleted.contains(where: \.namesV2Directory) {
+            let occupied = KeyPath.parents(of: staying.map(\.key))
+            for change in changes where change.value == nil && change.key.namesV2Directory {
+                guard occupied.contains(change.key.prefix(change.key.count - 1)) else { continue }
+                forecast.add(change, "it has a key that is not deleted, such as one with a TTL")
             }
         }
         var open: [(directory: Bytes, changes: [UndoChange])] = [

@@ -17,7 +17,8 @@ extension KeyFile {
         }
         let file = try KeyFile(path: path)
         guard let attempt = file.attempt else {
-            throw .arguments("no undo has saved \(path); `import` writes the keys of an export")
+            throw .arguments(
+                "no undo or import has saved \(path); omit --resume to import an export")
         }
         return (file, attempt)
     }

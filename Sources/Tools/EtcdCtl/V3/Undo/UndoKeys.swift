@@ -217,10 +217,10 @@ final class V3UndoKeys: UndoKeys {
                 try await self.write(unlessChanged: changes)
             }
             if isDone { return [] }
-            let now = try await read(changes.map(\.key)).pairs
+            let now = try await read(changes.map(\.key))
             // The response to a first attempt may have been lost.
-            if changes.allSatisfy({ $0.isMet(by: now[$0.key]) }) { return [] }
-            let changed = changes.filter { now[$0.key]?.modRevision ?? 0 != $0.expectedRevision }
+            if changes.allSatisfy({ $0.isMet(by: now.pairs[$0.key]) }) { return [] }
+            let changed = changes.filter { $0.isOutdated(by: now) }
             if changed.isEmpty {
                 throw GRPCStatus(.aborted, "a key was created and deleted meanwhile")
             }

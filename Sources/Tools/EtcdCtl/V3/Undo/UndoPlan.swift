@@ -11,8 +11,17 @@ struct KeySet: Sendable {
     /// The keys that are known not to have existed, if the set describes only some keys. If this is
     /// `nil`, the set is complete: no key outside `pairs` existed.
     var absent: Set<Bytes>?
-    /// False if a v2 listing may have left out names that begin with `_`.
-    var hasHidden = true
+    var v2 = V2Details()
+
+    /// What a v2 listing has shown besides its keys. Directories have no final slash here.
+    struct V2Details: Sendable {
+        /// False if it may have left out names that begin with `_`.
+        var hasHidden = true
+        /// The directories that the user may not list, so that they may or may not exist.
+        var unlisted: Set<Bytes> = []
+        /// The directories with a TTL above those that were listed.
+        var expiringParents: Set<Bytes> = []
+    }
 }
 
 /// A write that gives a key its earlier state, without a lease.
@@ -28,6 +37,12 @@ struct UndoChange: Sendable {
 
     /// The revision that the key must still have; 0 if it must not exist.
     var expectedRevision: Int64 { present?.modRevision ?? 0 }
+
+    /// What happens to the key.
+    var verb: String { present == nil ? "created" : value == nil ? "deleted" : "changed" }
+
+    /// Returns whether the key has changed since it was read.
+    func isOutdated(by now: KeySet) -> Bool { now.pairs[key]?.modRevision ?? 0 != expectedRevision }
 
     /// Returns whether `pair`, which is `nil` for a missing key, already has the state that this
     /// change writes.

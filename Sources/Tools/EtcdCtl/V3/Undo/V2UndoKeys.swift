@@ -13,7 +13,6 @@ import RuntimeCore
 /// Access to the v2 keys below one path. The name of a directory ends with a slash, `lease` is 1
 /// for a node with a TTL, and revisions are indexes of the v2 store.
 struct V2UndoKeys: UndoKeys {
-    static let slash = UInt8(ascii: "/")
     /// The v2 error codes that mean a conflict: the key is missing, exists or has changed, is a
     /// file instead of a directory or the reverse, is the root, or is a directory that is not empty.
     private static let conflicts: Set<UInt64> = [100, 101, 102, 104, 105, 107, 108]
@@ -79,7 +78,9 @@ struct V2UndoKeys: UndoKeys {
         probing.client.isProbe = true
         v3 = try? await CommandContext(probing)
         cluster = try V2Cluster(v3: settings)
-        self.path = path.array.split(separator: Self.slash).flatMap { [Self.slash] + Array($0) }
+        self.path = path.array.split(separator: KeyPath.slash).flatMap {
+            [KeyPath.slash] + Array($0)
+        }
         self.isTransfer = isTransfer
         concurrentWrites = settings.client.user == nil ? 64 : 16
         listTimeout = settings.invocation.isGiven("command-timeout") ? .zero : .minutes(1)
@@ -90,7 +91,7 @@ struct V2UndoKeys: UndoKeys {
     /// Returns the keys at and below the path, except the root.
     func select(_ pairs: [KeyValue]) -> KeySet {
         var keys = KeySet()
-        let directory = path + [Self.slash]
+        let directory = path + [KeyPath.slash]
         for pair in pairs where pair.key.count > 1 {
             let key = pair.key.array
             if key == path || key.starts(with: directory) { keys.pairs[pair.key] = pair }
@@ -138,10 +139,12 @@ struct V2UndoKeys: UndoKeys {
         for key in named {
             for path in hiddenPaths(to: key) { hidden[path, default: []].append(key) }
         }
+        var unlisted: Set<Bytes> = []
         var open = hidden.map { ($0, $1) } + [(Bytes(path), named)]
         while let (parent, wanted) = open.popLast() {
             if try await list(parent, into: &listing, old) { continue }
             // The user may have permissions for the directories below it.
+            unlisted.insert(parent)
             let start = parent.count + 1
             guard old.absent != nil, !wanted.isEmpty, wanted.allSatisfy({ $0.count > start }) else {
                 throw ToolError(
@@ -151,12 +154,14 @@ struct V2UndoKeys: UndoKeys {
                         + "authentication is enabled; a certificate is not enough.")
             }
             open += Dictionary(grouping: wanted) { key in
-                key.prefix(key.array[start...].firstIndex(of: Self.slash) ?? key.count)
+                key.prefix(key.array[start...].firstIndex(of: KeyPath.slash) ?? key.count)
             }.map { ($0, $1) }
         }
         var keys = select(listing.pairs)
         keys.revision = Int64(clamping: listing.index)
-        keys.hasHidden =
+        keys.v2.unlisted = unlisted
+        keys.v2.expiringParents = Set(listing.hasTTL.filter(\.value).keys.map { Bytes($0) })
+        keys.v2.hasHidden =
             listing.hasHidden
             || !keys.pairs.keys.contains(where: \.namesV2Directory) && !path.isEmpty
         return (keys, listing.isLossy)
@@ -164,7 +169,7 @@ struct V2UndoKeys: UndoKeys {
 
     /// Returns the paths on the way from `path` to `key` that end with a hidden name.
     private func hiddenPaths(to key: Bytes) -> [Bytes] {
-        key.array.dropFirst(path.count).split(separator: Self.slash)
+        key.array.dropFirst(path.count).split(separator: KeyPath.slash)
             .filter { $0.first == UInt8(ascii: "_") }.map { key.prefix($0.endIndex) }
     }
 
@@ -175,20 +180,21 @@ struct V2UndoKeys: UndoKeys {
     {
         var expires = false
         var above: [UInt8] = []
-        for name in key.array.split(separator: Self.slash).dropLast() {
-            above += [Self.slash] + Array(name)
+        for name in key.array.split(separator: KeyPath.slash).dropLast() {
+            above += [KeyPath.slash] + Array(name)
             if listing.hasTTL[above] == nil {
                 let directory = try await get(Bytes(above))
                 listing.hasTTL[above] = directory.node?.expiration != nil
             }
-            if listing.hasTTL[above] == true, old.pairs[Bytes(above + [Self.slash])]?.lease != 0 {
+            if listing.hasTTL[above] == true, old.pairs[Bytes(above + [KeyPath.slash])]?.lease != 0
+            {
                 expires = true
             }
         }
         var reply = try await get(key, isRecursive: true)
         // A permission for `/a/*` covers `/a/`, but not `/a`.
         if reply.isDenied {
-            reply = try await get(key + [Self.slash], isRecursive: true)
+            reply = try await get(key + [KeyPath.slash], isRecursive: true)
         }
         // A role can permit a single key, which a recursive read does not accept.
         if reply.isDenied, old.pairs[key] != nil || old.absent?.contains(key) == true {
@@ -217,7 +223,7 @@ struct V2UndoKeys: UndoKeys {
     private func add(
         _ node: V2ResponseNode, expires: Bool, to pairs: inout [KeyValue], _ old: KeySet
     ) -> Bool {
-        let key = node.isDirectory ? Bytes(node.key.array + [Self.slash]) : node.key
+        let key = node.isDirectory ? Bytes(node.key.array + [KeyPath.slash]) : node.key
         let hasTTL = expires || node.expiration != nil
         // The undo removes the TTL of a directory that was permanent.
         let passesTTL = expires || hasTTL && old.pairs[key]?.lease != 0
@@ -394,5 +400,5 @@ extension UndoChange {
 
 extension Bytes {
     /// Whether this is the name that `V2UndoKeys` gives to a directory.
-    var namesV2Directory: Bool { !isEmpty && self[count - 1] == V2UndoKeys.slash }
+    var namesV2Directory: Bool { !isEmpty && self[count - 1] == KeyPath.slash }
 }
