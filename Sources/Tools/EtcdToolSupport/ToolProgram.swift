@@ -66,7 +66,9 @@ package struct ToolProgram: Sendable {
         do throws(ValueError) {
             rest = try path.resolve(arguments)
         } catch {
-            return reject(error, advice: pointerToHelp(path))
+            // An unknown flag takes the name of the command for its value.
+            let meant = root.subcommands.first { arguments.contains($0.name) }
+            return max(reject(error, advice: pointerToHelp(path)), meant?.leastErrorCode ?? 0)
         }
         do throws(ValueError) {
             guard let invocation = try path.parse(rest, line: arguments),

@@ -67,7 +67,7 @@ def test_recipe_with_git(place):
     place.ctl("import", *prod, "--yes")
 
     # An edit of each file, as a patch that git takes back and applies again.
-    edited = {name: value[:5] + b"new" + value[5:] for name, value in files.items()} | {"added": b""}
+    edited = {name: value[:5] + b"new" + value[5:] for name, value in files.items()} | {"added": b"", "_new": b"n"}
     place.write("pay", edited)
     place.git("rm", "-rq", "pay/retired")
     patch = place.ctl("diff", *staging, code=1).stdout
@@ -92,6 +92,7 @@ def test_recipe_with_git(place):
     before = place.ctl("export", "--prefix", "/prod/").stdout
     promoted = place.ctl("import", *prod, "--prune", "--yes")
     assert place.ctl("diff", *prod).stdout == b""
+    place.write("copy", {"_new": b"etcd lists it only by its name"})
     place.ctl("export", "--prefix", "/prod/pay/", "--dir", "copy")
     assert place.files("copy") == edited
     assert (place.keys("/prod/")["pay/instance"], place.keys("/prod/")["payroll/key"]) == (b"alive", b"other")
@@ -131,13 +132,15 @@ def test_mistakes(place):
     place.put("/prod/pay/key", "1")
     place.put("/prod/payroll/key", "1")
     place.write("pay", {"key": b"2"})
+    place.put("/live/key", "1", expires=True)
     place.write("none", {".gitkeep": b""})
     (place.directory / "leased.json").write_text('{"keys":[{"key":"/prod/pay/a","value":"","leased":true}]}')
     revision = place.revision()
     for words, code, reason in [
             ("import pay", 128, "--prefix"), ("import pay --prefix /prod/pay", 128, "as in /prod/pay/"),
             ("import pay --prefix= --prune", 128, "--prefix"), ("import pay --prefix / --prune", 128, "--prefix"),
-            ("import leased.json --prune", 128, "--prefix"),
+            ("import pay --prefix /prod//", 128, "variable"), ("import pay --prefix --prune", 128, "needs a value"),
+            ("import pay --prefix /live/", 1, "it has a lease"), ("import leased.json --prune", 128, "--prefix"),
             ("import none --prefix /prod/pay/ --prune", 1, "has no keys"),
             ("import leased.json --prefix /prod/pay/ --prune", 1, "has no keys"),
             ("import leased.json --prefix /test/ --prune", 1, "keep their names")]:
@@ -148,6 +151,7 @@ def test_mistakes(place):
     assert b"cannot have stay: 1" in place.ctl("import", "ci", "--prefix", "/ci/", "--prune", "--yes").stdout
     assert place.keys("/ci/") == place.files("ci")
     for words, code in [("diff", 2), ("diff pay --prefix", 2), ("diff pay --prefx /prod/", 2), ("diff pay", 128),
+                        ("--prefx diff pay", 2),
                         ("diff missing --prefix /prod/pay/", 2), ("diff none --prefix /prod/pay/", 1),
                         ("export /prod/pay/key --dir out", 128), ("export --prefix /prod/pay --dir out", 128)]:
         place.ctl(*words.split(), code=code)
@@ -282,6 +286,9 @@ def test_killed_import(start, tmp_path, closing, flags, resumes):
         place.put("/p/" + key, value)
     place.ctl("compaction", place.revision())
     if resumes:
+        place.write("p", {last: b"corrected"})
+        assert b"with which this import began" in place.ctl(*words, *resume, code=128).stderr
+        place.write("p", {last: b"new"})
         assert f'"/p/{last}" has changed meanwhile'.encode() in place.ctl(*words, *resume, code=1).stdout
         assert place.keys("/p/") == files | others
     place.ctl("undo", *resume, "--yes", code=int(resumes))

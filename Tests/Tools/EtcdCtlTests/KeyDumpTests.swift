@@ -50,6 +50,19 @@ struct KeyDumpTests {
         #expect(try KeyFile(file.bytes, name: "file").keys.pairs == keys.pairs)
     }
 
+    @Test("a list of entries, or a filtered response, is not taken for all keys")
+    func excerpts() throws {
+        let list = #"[{"key":"L2E=","mod_revision":2,"value":"MQ=="}]"#
+        for (text, isExcerpt) in [
+            (list, true), ("{\"kvs\":\(list),\"count\":2}", true),
+            ("{\"kvs\":\(list),\"count\":1}", false),
+        ] {
+            let file = try read(text)
+            #expect(
+                file.isExcerpt == isExcerpt && file.keys.pairs[Bytes("/a")]?.value == Bytes("1"))
+        }
+    }
+
     @Test("a v2 listing has keys, empty directories, and the TTLs of parents")
     func listing() throws {
         let file = try read(
@@ -80,6 +93,7 @@ struct KeyDumpTests {
             (#"{"keys":[{"key":"L2E=","mod_revision":2,"value":"MQ=="}]}"#, "\"kvs\" again"),
             (#"{"kvs":[{"key":"L2E=","value":"MQ=="}],"more":true,"count":"9"}"#, "1 of 9"),
             (#"{"kvs":[{"key":"L2E=","version":1}],"count":1}"#, "--keys-only"),
+            (#"{"keys":[{"key":"L2E=","value":"MQ=="}]}"#, "paths in base64"),
             (#"{"header":{},"count":3}"#, "without keys"),
             (#"{"kvs":[{"key":"/a","value":"1"}]}"#, "base64 in entry 1"),
             (#"{"kvs":[{"key":"L2E=","value":"MQ=="},{"key":"L2E="}]}"#, "repeats the key /a"),

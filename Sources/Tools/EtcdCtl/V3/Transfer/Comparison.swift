@@ -1,21 +1,13 @@
-//  Reads the source of `diff` or `import`, and the keys of the cluster that it concerns.
+//  Reads the keys of the cluster that the source of `diff` or `import` concerns.
 
 import CommandLineParser
 import EtcdClient
 import EtcdProto
 import EtcdToolSupport
 import RuntimeCore
-import RuntimePosix
 
 /// The keys of a directory or a file, beside those of a cluster.
 struct Comparison {
-    static let flags: [ToolFlag] = [
-        .text("prefix", "The prefix of a directory's keys, or of the keys to select from a file"),
-        .boolean("v2", "Use the keys of the v2 API"),
-    ]
-
-    /// The value of `--prefix`; `nil` if only the keys of the source are compared.
-    let prefix: Bytes?
     let keys: any UndoKeys
     /// The keys of the source. `absent` has those that are to be deleted.
     private(set) var wanted: KeySet
@@ -23,38 +15,11 @@ struct Comparison {
     /// What the diff does not show about the keys that the source lacks.
     private(set) var notes = OutputText()
 
-    /// - Parameters:
-    ///   - deletes: whether the surplus keys are to be deleted.
-    ///   - mayBeEmpty: whether a source without keys is valid.
-    init(_ invocation: ToolInvocation, deletes: Bool, mayBeEmpty: Bool) async throws(ToolError) {
-        let isV2 = invocation.isOn("v2")
-        let name = invocation.arguments[0]
-        let isDirectory = name != "-" && (try? PosixFileSystem().info(name))?.isDirectory == true
-        let given = ArgumentText.bytes(invocation.text("prefix"))
-        prefix = invocation.isGiven("prefix") ? try KeyPath.prefix(given, isV2: isV2) : nil
-        let source = try Self.read(name, isDirectory: isDirectory, below: prefix, isWhole: deletes)
+    /// - Parameter deletes: whether the keys that the source lacks are to be deleted.
+    init(_ source: KeySource, deletes: Bool, _ invocation: ToolInvocation) async throws(ToolError) {
+        let prefix = source.prefix
+        let isV2 = source.isV2
         wanted = source.keys
-        if isV2 {
-            let (nodes, flaws) = V2Transfer.nodes(of: source)
-            guard flaws.isEmpty else {
-                throw ToolError("the v2 API cannot store these names", flaws)
-            }
-            wanted = nodes
-        } else {
-            if source.isV2Listing {
-                ToolOutput.writeError("The v3 API is used, unless you give --v2.\n")
-            }
-            for directory in source.directories {
-                V2Transfer.skipped(directory, "the v3 API has no directories").printAsNote()
-            }
-        }
-        if let prefix { wanted = try Self.select(wanted, below: prefix, of: name) }
-        let hasKeys = wanted.pairs.values.contains {
-            !deletes || $0.lease == 0 && !(isV2 && $0.key.namesV2Directory)
-        }
-        guard hasKeys || mayBeEmpty && prefix != nil else {
-            throw ToolError("\(name) has no keys" + (deletes ? " without a lease" : ""))
-        }
         wanted.absent = prefix == nil ? [] : nil
         if isV2 {
             let path = prefix ?? V2Transfer.path(of: wanted)
@@ -64,52 +29,19 @@ struct Comparison {
             let range = KeyArguments(prefix: prefix, of: wanted)
             keys = V3UndoKeys(try await CommandContext(invocation), range)
         }
-        present = try await keys.present(comparedWith: wanted)
-        guard let prefix else { return }
-        if deletes, !present.v2.hasHidden { ToolOutput.writeError(V2Transfer.hiddenNote) }
-        let surplus = findSurplus(below: prefix, isV2: isV2) { name in
-            isDirectory ? KeyPath.isOfTool(name) : source.isV2Listing && name.hasPrefix(Bytes("_"))
+        do throws(ToolError) { present = try await keys.present(comparedWith: wanted) } catch {
+            guard error.message == "etcdserver: permission denied" else { throw error }
+            let selection: String = prefix.map { "below \($0.shellText)" } ?? "of the file"
+            throw ToolError("\(error.message): the user must be able to read all keys \(selection)")
         }
+        guard let prefix else { return }
+        if deletes, !present.v2.hasHidden {
+            notes.add(
+                line: "Keys whose names begin with _ stay, because this server does not list them.")
+        }
+        let surplus = findSurplus(below: prefix, isV2: isV2, isIgnored: source.ignores)
         wanted.absent = deletes ? Set(surplus) : []
         if !deletes { note("that the source lacks stay, unless you give --prune", surplus) }
-    }
-
-    /// Returns the keys of a directory or a file.
-    ///
-    /// - Parameter isWhole: whether the source must have all keys below the prefix.
-    private static func read(_ name: String, isDirectory: Bool, below prefix: Bytes?, isWhole: Bool)
-        throws(ToolError) -> KeyFile
-    {
-        if isDirectory {
-            guard let prefix else {
-                throw .arguments(
-                    "\(name) is a directory. Give --prefix with the start of its keys, such as "
-                        + "--prefix /prod/pay/")
-            }
-            return KeyFile(keys: try KeyDirectory(name).keys(below: prefix))
-        }
-        let file = try KeyFile(path: name)
-        if isWhole, prefix != nil, file.isExcerpt || file.attempt != nil {
-            throw ToolError(
-                "\(name) has only some of the keys that were selected, so it does not tell which "
-                    + "keys should be deleted. Omit --prefix and --prune to use only its keys.")
-        }
-        return file
-    }
-
-    private static func select(_ all: KeySet, below prefix: Bytes, of name: String)
-        throws(ToolError) -> KeySet
-    {
-        let outside = all.pairs.keys.filter { !$0.hasPrefix(prefix) }
-        guard let example = outside.min() else { return all }
-        let text = "\(outside.count) keys of \(name), such as \(example.shellText), "
-        guard outside.count < all.pairs.count else {
-            throw ToolError(
-                "all \(text)are not below \(prefix.shellText). The keys of a file keep their names. "
-                    + "To copy keys to another prefix, use `export --dir`. Nothing was changed.")
-        }
-        ToolOutput.writeError("\(text)are not below \(prefix.shellText), and are not selected.\n")
-        return KeySet(revision: all.revision, pairs: all.pairs.filter { $0.key.hasPrefix(prefix) })
     }
 
     /// Returns the keys below the prefix that the source lacks, and that may be deleted.

@@ -13,7 +13,7 @@ enum DiffCommand {
                   # The exit code is 0 if the keys equal the files, 1 if not, and more after an error
                   etcd-swift ctl diff pay --prefix /prod/pay/
                 """,
-            group: V3Program.keys, flags: Comparison.flags, argumentCount: 1, argumentsMax: 1,
+            group: V3Program.keys, flags: KeySource.flags, argumentCount: 1, argumentsMax: 1,
             body: { try await run($0) })
         command.leastErrorCode = 2
         return command
@@ -23,9 +23,13 @@ enum DiffCommand {
         let output = try Output(invocation)
         guard output.format == .simple else { throw output.unsupported }
         ToolOutput.reserveOutput(holdingNotes: false)
-        let comparison = try await Comparison(invocation, deletes: true, mayBeEmpty: true)
+        let source = try KeySource(invocation, isWhole: true)
+        if source.prefix == nil, source.keys.pairs.isEmpty {
+            throw ToolError("\(invocation.arguments[0]) has no keys")
+        }
+        let comparison = try await Comparison(source, deletes: true, invocation)
         let plan = comparison.plan
-        let preview = Preview(plan.changes, below: comparison.prefix ?? .empty, isWhole: true)
+        let preview = Preview(plan.changes, below: source.prefix ?? .empty, isWhole: true)
         try ToolOutput.writeWhole(preview.text.bytes)
         comparison.notes.printAsNote()
         if let first = plan.leased.first {
@@ -33,7 +37,7 @@ enum DiffCommand {
                 "Keys that had a lease in the source are not compared: \(plan.leased.count), such as \(quoted: first)"
             ).printAsNote()
         }
-        if comparison.prefix == nil {
+        if source.prefix == nil {
             ToolOutput.writeError(
                 "Only the keys of the file were compared. To find other keys, too, give --prefix.\n"
             )

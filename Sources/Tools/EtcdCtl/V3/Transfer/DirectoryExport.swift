@@ -57,6 +57,9 @@ struct DirectoryExport {
                 try parent.remove(name, isDirectory: false)
             }
         }
+        for path in stale.prefix(UndoPlan.linesMax) {
+            OutputText.line("The file \(quoted: path) is deleted.").printAsNote()
+        }
         let created = paths.count { !existing.contains($0) }
         return "\(created) created, \(changed.count - created) changed, \(stale.count) deleted"
     }

@@ -89,7 +89,8 @@ enum ExportCommand {
         if isV2 {
             let keys = try await V2UndoKeys(
                 try await CommandSettings(invocation), path: prefix, isTransfer: true)
-            found = try await V2Transfer.files(of: keys, below: prefix)
+            let paths = (try? KeyDirectory(name).list().files) ?? []
+            found = try await V2Transfer.files(of: keys, below: prefix, beside: paths)
             export = DirectoryExport(prefix: prefix, cluster: try await keys.clusterID()) { _ in [:]
             }
         } else {

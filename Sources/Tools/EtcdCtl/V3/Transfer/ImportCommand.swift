@@ -1,6 +1,7 @@
 //  `import`: writes the keys of a directory or a file. etcdctl does not have it.
 
 import CommandLineParser
+import EtcdProto
 import EtcdToolSupport
 import RuntimeCore
 
@@ -16,7 +17,7 @@ enum ImportCommand {
               etcd-swift ctl import shop.json --yes
             """,
         group: V3Program.keys,
-        flags: Comparison.flags + Restoration.flags + [
+        flags: KeySource.flags + Restoration.flags + [
             .boolean("prune", "Delete the keys below the prefix that the source lacks"),
             .text(
                 "resume",
@@ -34,10 +35,10 @@ enum ImportCommand {
     private static func importation(_ invocation: ToolInvocation) async throws(ToolError)
         -> Importation
     {
-        guard let source = invocation.arguments.first else {
+        guard let name = invocation.arguments.first else {
             throw ToolError("name a directory or a file, or - for standard input")
         }
-        if source == "-", !invocation.isOn("yes"), !invocation.isOn("dry-run") {
+        if name == "-", !invocation.isOn("yes"), !invocation.isOn("dry-run") {
             throw .arguments("a file on standard input needs --yes or --dry-run")
         }
         let prunes = invocation.isOn("prune")
@@ -46,15 +47,29 @@ enum ImportCommand {
                 "--prune needs a --prefix that is more than /, because it deletes the other keys "
                     + "below it")
         }
-        let comparison = try await Comparison(invocation, deletes: prunes, mayBeEmpty: false)
+        let source = try KeySource(invocation, isWhole: prunes)
+        let hasKeys = source.keys.pairs.values.contains {
+            !prunes || $0.lease == 0 && !(source.isV2 && $0.key.namesV2Directory)
+        }
+        guard hasKeys else {
+            throw ToolError("\(name) has no keys" + (prunes ? " without a lease" : ""))
+        }
+        let comparison = try await Comparison(source, deletes: prunes, invocation)
+        if let prefix = source.prefix, prefix.text.contains("//"), comparison.present.pairs.isEmpty
+        {
+            throw .arguments(
+                "the new prefix \(prefix.shellText) has //, as when a variable is not set. If that "
+                    + "is intended, put a first key below it.")
+        }
         return Importation(
             keys: comparison.keys, wanted: comparison.wanted, present: comparison.present,
-            plan: comparison.plan, prefix: comparison.prefix, notes: comparison.notes,
+            plan: comparison.plan, prefix: source.prefix, checksum: source.checksum,
+            notes: comparison.notes,
             invocation: invocation)
     }
 
-    /// Prepares `import --resume`. The saved file takes the place of the source, so the user can add
-    /// `--resume` to the original command.
+    /// Prepares `import --resume`. The saved file has the changes. If the command names the source,
+    /// too, that must be unchanged.
     private static func resumption(_ invocation: ToolInvocation) async throws(ToolError)
         -> Importation
     {
@@ -63,22 +78,24 @@ enum ImportCommand {
         guard attempt.replaced != nil else {
             throw .arguments("an undo has saved \(path); give it to `undo --resume`")
         }
-        var prefix: Bytes?
-        if invocation.isGiven("prefix") {
-            prefix = try KeyPath.prefix(
-                ArgumentText.bytes(invocation.text("prefix")), isV2: attempt.isV2)
-        }
+        let prefix = try KeySource.prefix(invocation, isV2: attempt.isV2)
         if let prefix, prefix != attempt.range.key, !prefix.isEmpty {
             throw .arguments("\(path) is the import of other keys; omit --prefix or --resume")
+        }
+        if let name = invocation.arguments.first,
+            try KeySource(invocation, isWhole: false).checksum != attempt.sourceChecksum
+        {
+            throw .arguments(
+                "\(name) does not have the keys with which this import began. Omit --resume to "
+                    + "import it as it is, or omit \(name) to write the keys of the first attempt.")
         }
         let keys = try await attempt.keys(savedAt: path, invocation)
         let present = try await keys.present(comparedWith: file.keys)
         try attempt.start.check(present)
-        let source: String = invocation.arguments.first.map { ", without reading \($0)" } ?? ""
-        ToolOutput.write("Continuing with the keys in \(path)\(source):\n")
+        ToolOutput.write("Continuing with the keys in \(path):\n")
         return Importation(
             keys: keys, wanted: file.keys, present: present,
             plan: UndoPlan(old: file.keys, present: present, start: attempt.start), prefix: prefix,
-            resumed: path, invocation: invocation)
+            checksum: attempt.sourceChecksum, resumed: path, invocation: invocation)
     }
 }

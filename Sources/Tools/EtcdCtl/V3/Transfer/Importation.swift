@@ -17,6 +17,8 @@ struct Importation {
     let plan: UndoPlan
     /// The value of `--prefix`, if it is given.
     let prefix: Bytes?
+    /// The checksum of the source.
+    let checksum: UInt64
     /// What to show after the diff.
     var notes = OutputText()
     /// The file of the import that this one continues.
@@ -71,7 +73,12 @@ struct Importation {
     /// Throws if the cluster would refuse a change, and returns whether one transaction holds all.
     private func check() async throws(ToolError) -> Bool {
         if plan.changes.isEmpty { return true }
-        let forecast = try await Forecast(of: plan.changes, in: keys, present: present)
+        var forecast = try await Forecast(of: plan.changes, in: keys, present: present)
+        // The key belongs to a running service, and no undo could give it its lease again.
+        for change in plan.changes where change.present?.lease ?? 0 != 0 {
+            forecast.add(
+                change, "it has a lease or a TTL; delete the key, or remove it from the source")
+        }
         if let error = forecast.error(ending: "Nothing was changed.") { throw error }
         if let lack = await writer.space(for: plan.changes, warns: !forecast.isAtomic).lack {
             throw ToolError(
@@ -128,7 +135,7 @@ struct Importation {
                 cluster: cluster, history: await keys.v3?.lineageID() ?? .unknown,
                 range: KeyArguments(prefix: isV2 ? top : prefix, of: wanted), isV2: isV2,
                 start: UndoPlan.Start(revision: present.revision, found: Set(replaced.keys)),
-                replaced: replaced)
+                replaced: replaced, sourceChecksum: checksum)
             return try file.save(for: cluster)
         } catch {
             let text =

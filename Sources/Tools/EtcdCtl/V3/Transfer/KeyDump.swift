@@ -22,16 +22,30 @@ enum KeyDump {
         func invalid(_ reason: String) -> ToolError {
             ToolError("\(name) \(reason). Nothing was changed.")
         }
-        if let entries = json["keys"]?.elements {
-            let isResponse =
-                json["header"] != nil || json["kvs"] != nil
-                || entries.contains { entry in revisionNames.contains { entry[$0] != nil } }
-            guard isResponse else { return nil }
-            throw invalid(
-                "is a response of etcd, whose keys and values are in base64, but it has a list "
-                    + "\"keys\". Give the list its name \"kvs\" again")
+        func hasRevisions(_ entries: [JSONValue]) -> Bool {
+            entries.contains { entry in revisionNames.contains { entry[$0] != nil } }
         }
-        if json["kvs"] != nil || json["header"] != nil { return try response(json, invalid) }
+        if let entries = json["keys"]?.elements {
+            if json["header"] != nil || json["kvs"] != nil || hasRevisions(entries) {
+                throw invalid(
+                    "is a response of etcd, whose keys and values are in base64, but it has a list "
+                        + "\"keys\". Give the list its name \"kvs\" again")
+            }
+            guard json["revision"] == nil, !entries.isEmpty,
+                entries.allSatisfy({ bytes($0["key"])?.hasPrefix([KeyPath.slash]) == true })
+            else { return nil }
+            throw invalid(
+                "has only names that are paths in base64. If they come from etcd, name the list "
+                    + "\"kvs\". If they are meant literally, add \"revision\":0")
+        }
+        if json["kvs"] != nil || json["header"] != nil {
+            return try response(json, json["kvs"]?.elements ?? [], invalid)
+        }
+        if let entries = json.elements, hasRevisions(entries) {
+            var file = try response(json, entries, invalid)
+            file.isExcerpt = true
+            return file
+        }
         if json["action"] != nil, json["node"] != nil { return try listing(json, text, invalid) }
         if json["errorCode"] != nil || json["code"] != nil, let message = json["message"]?.bytes {
             throw invalid("has an error of etcd instead of keys: \(message.shellText)")
@@ -41,10 +55,11 @@ enum KeyDump {
 
     // MARK: v3
 
-    private static func response(_ json: JSONValue, _ invalid: (String) -> ToolError)
+    private static func response(
+        _ json: JSONValue, _ entries: [JSONValue], _ invalid: (String) -> ToolError
+    )
         throws(ToolError) -> KeyFile
     {
-        let entries = json["kvs"]?.elements ?? []
         let count = number(json["count"]) ?? 0
         if json["more"]?.bool == true {
             throw invalid("has only \(entries.count) of \(count) keys; get them without a limit")

@@ -24,6 +24,7 @@ struct KeyFile: Sendable {
         let start: UndoPlan.Start
         /// The keys that an import changes or deletes, as they were before; `nil` for an undo.
         var replaced: [Bytes: KeyValue]?
+        var sourceChecksum: UInt64 = 0
     }
 
     /// The keys. The file does not store lease IDs, so a key that had a lease is read with an
@@ -34,7 +35,7 @@ struct KeyFile: Sendable {
     var attempt: Attempt?
     /// The messages of an export that has no separate stream for them.
     var notes = ""
-    /// Whether the file tells that it lacks some of the keys that were selected for it.
+    /// Whether the file may lack some of the keys that were selected for it.
     var isExcerpt = false
     /// Whether the file is a listing of the v2 API, which omits names that begin with `_`.
     var isV2Listing = false
@@ -47,6 +48,7 @@ struct KeyFile: Sendable {
             text.append(attempt.replaced == nil ? "\"undo\":" : "\"import\":")
             text += "{\"cluster\":\"\(attempt.cluster)\",\"v2\":\(attempt.isV2),".utf8
             text += "\"history\":\"\(attempt.history.text)\",".utf8
+            if attempt.replaced != nil { text += "\"source\":\(attempt.sourceChecksum),".utf8 }
             Self.write("key", attempt.range.key, to: &text)
             text.append(",")
             Self.write("range_end", attempt.range.end, to: &text)
@@ -124,7 +126,10 @@ struct KeyFile: Sendable {
             self = dump
             return
         }
-        guard let entries = json["keys"]?.elements else { throw invalid("it has no list \"keys\"") }
+        guard let entries = json["keys"]?.elements else {
+            throw invalid(
+                "it has no list of keys. Save the output of `export` or `get -w json` unchanged")
+        }
         keys.revision = Int64(clamping: json["revision"]?.unsigned ?? 0)
         keys.absent = json["absent"].map { list in
             Set((list.elements ?? []).compactMap { Self.field("key", of: $0) })
@@ -157,7 +162,7 @@ struct KeyFile: Sendable {
             range: KeyArguments(key: key, end: end),
             isV2: undo["v2"]?.bool == true, keepsNew: undo["keep_new"]?.bool == true,
             start: UndoPlan.Start(revision: Int64(clamping: began), found: found),
-            replaced: replaced)
+            replaced: replaced, sourceChecksum: undo["source"]?.unsigned ?? 0)
     }
 
     /// Returns the one export in a text that also has its messages, as when `ssh` or a CI job has

@@ -51,9 +51,14 @@ enum V2Transfer {
     }
 
     /// Returns the keys below `prefix` for a directory of files, and reports what it will lack.
-    static func files(of source: V2UndoKeys, below prefix: Bytes) async throws(ToolError) -> KeySet
+    ///
+    /// - Parameter paths: the files that it has already. etcd shows a hidden key only by its name.
+    static func files(of source: V2UndoKeys, below prefix: Bytes, beside paths: [Bytes])
+        async throws(ToolError) -> KeySet
     {
-        let (found, isLossy) = try await source.read(comparedWith: KeySet())
+        var known = KeySet()
+        for path in paths { known.pairs[prefix + path] = KeyValue() }
+        let (found, isLossy) = try await source.read(comparedWith: known)
         var (file, unreadable, _) = file(of: found, isLossy: isLossy)
         guard unreadable.isEmpty else {
             throw ToolError(
