@@ -8,6 +8,8 @@ import RuntimeCore
 struct Preview {
     private static let linesMax = 1_000
     private static let bytesMax = 256 << 10
+    /// After so many patches have turned out too long, the room is taken to be used up.
+    private static let missesMax = 100
 
     private(set) var text = OutputText()
 
@@ -21,6 +23,7 @@ struct Preview {
         let progress = ProgressLine("comparing the values", of: changes.count, unit: "keys")
         defer { progress.finish() }
         var linesLeft = Self.linesMax
+        var misses = 0
         var omitted = (keys: 0, added: 0, removed: 0)
         var names = OutputText()
         for (place, change) in changes.enumerated() {
@@ -33,7 +36,7 @@ struct Preview {
             let added = patch.lines.addedCount
             let removed = patch.lines.removedCount
             // Most patches have at least four lines of headers.
-            if added + removed + 4 <= linesLeft {
+            if added + removed + 4 <= linesLeft, misses < Self.missesMax {
                 let part = patch.text(isForTerminal: isForTerminal)
                 let count = part.bytes.count { $0 == UInt8(ascii: "\n") }
                 if count <= linesLeft, text.bytes.count + part.bytes.count <= Self.bytesMax {
@@ -41,6 +44,7 @@ struct Preview {
                     linesLeft -= count
                     continue
                 }
+                misses += 1
             }
             if omitted.keys < UndoPlan.linesMax {
                 names.add(

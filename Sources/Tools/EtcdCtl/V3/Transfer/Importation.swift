@@ -30,7 +30,7 @@ struct Importation {
     }
 
     func run() async throws(ToolError) {
-        let isAtomic = try await check()
+        let (isAtomic, free) = try await check()
         plan.show(isWhole: invocation.isOn("dry-run"), below: prefix ?? .empty)
         notes.print()
         for key in plan.conflicts { writer.report(.conflict, of: key) }
@@ -54,7 +54,8 @@ struct Importation {
                 ToolOutput.writeError("If this is interrupted, repeat it with --resume \(saved)\n")
             }
             do throws(ToolError) {
-                outcomes = try await writer.write(plan.changes, saved: saved)
+                outcomes = try await writer.write(
+                    plan.changes, saved: saved, free: invocation.isOn("yes") ? free : nil)
             } catch {
                 guard let saved else { throw error }
                 throw ToolError("\(error.message)\nOr take it back:\n  \(undoCommand(of: saved))")
@@ -70,9 +71,10 @@ struct Importation {
 
     // MARK: Before the writes
 
-    /// Throws if the cluster would refuse a change, and returns whether one transaction holds all.
-    private func check() async throws(ToolError) -> Bool {
-        if plan.changes.isEmpty { return true }
+    /// Throws if the cluster would refuse a change, and returns whether one transaction holds all,
+    /// and the free space.
+    private func check() async throws(ToolError) -> (isAtomic: Bool, free: Int) {
+        if plan.changes.isEmpty { return (true, .max) }
         var forecast = try await Forecast(of: plan.changes, in: keys, present: present)
         // The key belongs to a running service, and no undo could give it its lease again.
         for change in plan.changes where change.present?.lease ?? 0 != 0 {
@@ -80,11 +82,12 @@ struct Importation {
                 change, "it has a lease or a TTL; delete the key, or remove it from the source")
         }
         if let error = forecast.error(ending: "Nothing was changed.") { throw error }
-        if let lack = await writer.space(for: plan.changes, warns: !forecast.isAtomic).lack {
+        let (free, lack) = await writer.space(for: plan.changes, warns: !forecast.isAtomic)
+        if let lack {
             throw ToolError(
                 "\(lack). Nothing was changed. " + (await writer.wayToRoom(saved: resumed)))
         }
-        return forecast.isAtomic
+        return (forecast.isAtomic, free)
     }
 
     private func ask(isAtomic: Bool) async throws(ToolError) {

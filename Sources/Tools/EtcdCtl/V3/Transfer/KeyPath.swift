@@ -22,8 +22,15 @@ enum KeyPath {
         (".git", ""), ("._", ""), (".#", ""), ("#", "#"), ("", "~"), (".", ".swp"), (".", ".swo"),
     ].map { (Bytes($0), Bytes($1)) }
 
+    /// Whether one of these names can begin with each byte, in either case.
+    private static let toolLetters: [Bool] = (0...255).map { (byte: UInt8) in
+        (toolNames + toolPatterns.map(\.start)).contains { !$0.isEmpty && $0[0] == byte | 32 }
+    }
+
     /// Returns whether a file or a directory with this name belongs to a tool, and has no keys.
     static func isOfTool(_ name: Bytes) -> Bool {
+        guard !name.isEmpty, toolLetters[Int(name[0])] || name[name.count - 1] == UInt8(ascii: "~")
+        else { return false }
         let lower = Bytes(name.array.map { 65...90 ~= $0 ? $0 + 32 : $0 })
         return toolNames.contains(lower)
             || toolPatterns.contains { lower.hasPrefix($0.start) && lower.hasSuffix($0.end) }

@@ -104,8 +104,11 @@ struct ChangeWriter {
     /// Writes the changes, and returns the outcome for each key. If space is short, writes the
     /// deletions first and separately, because only they succeed in a full database.
     ///
-    /// - Parameter changes: the deletions, and then the others.
-    func write(_ changes: [UndoChange], saved: String?) async throws(ToolError) -> [Bytes:
+    /// - Parameters:
+    ///   - changes: the deletions, and then the others.
+    ///   - free: the free space, if it has just been read and is enough.
+    func write(_ changes: [UndoChange], saved: String?, free known: Int? = nil)
+        async throws(ToolError) -> [Bytes:
         UndoOutcome]
     {
         var outcomes: [Bytes: UndoOutcome] = [:]
@@ -126,7 +129,10 @@ struct ChangeWriter {
             while !rest.isEmpty {
                 // Checks the space again and again, because other clients write, too, and the need
                 // is only an estimate.
-                let (free, lack) = await space(for: rest)
+                let (free, lack): (Int, String?) =
+                    if let known, rest.count == total { (known, nil) } else {
+                        await space(for: rest)
+                    }
                 leastFree = min(leastFree, free)
                 let portion =
                     lack == nil
@@ -170,12 +176,13 @@ struct ChangeWriter {
 
     // MARK: After the writes
 
-    /// Reads the keys again, and lists those that still differ and have not been listed yet.
+    /// Lists the keys that still differ and have not been listed yet. An undo reads the keys again
+    /// for that, because it promises their state, and an import only its writes.
     func check(_ plan: UndoPlan, _ outcomes: [Bytes: UndoOutcome], saved: String?)
         async throws(ToolError)
     {
         var rest = plan
-        if !outcomes.isEmpty {
+        if !outcomes.isEmpty, !isImport {
             do throws(ToolError) {
                 let now = try await keys.present(comparedWith: wanted)
                 rest = ProgressLine.during("comparing the keys") {
@@ -191,7 +198,7 @@ struct ChangeWriter {
         let listed = Set(plan.leased.prefix(UndoPlan.linesMax))
         let conflicts = Set(plan.conflicts)
         for key in rest.leased where !listed.contains(key) { UndoPlan.showLeased(key) }
-        let differing = rest.changes.filter {
+        let differing = (isImport ? [] : rest.changes).filter {
             !conflicts.contains($0.key) && outcomes[$0.key] ?? .restored == .restored
         }
         for change in differing {

@@ -144,9 +144,11 @@ struct Room: Sendable {
     /// and include the quota before etcd 3.6, too.
     private static func member(at endpoint: String, _ pages: ClientPages) async -> Member? {
         guard let page = await pages.get("/metrics", at: endpoint) else { return nil }
-        let lines = String(buffer: page.body).split(separator: "\n")
+        let lines = String(buffer: page.body).utf8.split(separator: UInt8(ascii: "\n"))
         func rest(after start: String) -> Substring? {
-            lines.first { $0.hasPrefix(start) }?.dropFirst(start.count)
+            lines.first { $0.starts(with: start.utf8) }.map {
+                Substring($0.dropFirst(start.utf8.count))
+            }
         }
         func value(_ name: String) -> Int? {
             rest(after: name + " ").flatMap { Double($0) }.flatMap { Int(exactly: $0) }
