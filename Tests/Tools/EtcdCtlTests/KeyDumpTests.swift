@@ -67,7 +67,8 @@ struct KeyDumpTests {
     func listing() throws {
         let file = try read(
             #"""
-            {"action":"get","node":{"dir":true,"nodes":[{"key":"/a","value":"1"},{"key":"/e","dir":true},
+            {"action":"get","node":{"dir":true,"nodes":[
+            {"key":"/a","value":"1"},{"key":"/e","dir":true},
             {"key":"/s","dir":true,"ttl":5,"nodes":[{"key":"/s/x","value":""}]}]}}
             """#)
         #expect(file.keys.pairs.mapValues(\.lease) == [Bytes("/a"): 0, Bytes("/s/x"): 1])

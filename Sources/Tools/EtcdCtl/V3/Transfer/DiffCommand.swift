@@ -10,7 +10,7 @@ enum DiffCommand {
             use: "diff [options] <directory|file>",
             short: "Show what `import --prune` would change, as a unified diff.",
             example: """
-                  # The exit code is 0 if the keys equal the files, 1 if not, and more after an error
+                  # The exit code is 0 if the keys equal the files, 1 if not, more after an error
                   etcd-swift ctl diff pay --prefix /prod/pay/
                 """,
             group: V3Program.keys, flags: KeySource.flags, argumentCount: 1, argumentsMax: 1,
@@ -32,9 +32,9 @@ enum DiffCommand {
         let preview = Preview(plan.changes, below: source.prefix ?? .empty, isWhole: true)
         try ToolOutput.writeWhole(preview.text.bytes)
         comparison.notes.printAsNote()
-        if let first = plan.leased.first {
+        if case let count = plan.leased.count, count > 0 {
             OutputText.line(
-                "Keys that had a lease in the source are not compared: \(plan.leased.count), such as \(quoted: first)"
+                "Keys that had a lease in the source are not compared: \(count)"
             ).printAsNote()
         }
         if source.prefix == nil {

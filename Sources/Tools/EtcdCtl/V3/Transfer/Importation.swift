@@ -143,7 +143,8 @@ struct Importation {
         } catch {
             let text =
                 "cannot save the changes for --resume and for an undo: "
-                + "\((error as? ToolError)?.message ?? "\(error)"). Set TMPDIR to a writable directory."
+                + "\((error as? ToolError)?.message ?? "\(error)"). "
+                + "Set TMPDIR to a writable directory."
             if isNeeded { throw ToolError("\(text) Nothing was changed.") }
             ToolOutput.writeError("Warning: \(text)\n")
             return nil

@@ -80,8 +80,8 @@ struct KeySource {
         let file = try KeyFile(path: name)
         if isWhole, prefix != nil, file.isExcerpt || file.attempt != nil {
             throw ToolError(
-                "\(name) may have only some of the keys that were selected, so it does not tell which "
-                    + "keys should be deleted. Omit --prefix and --prune to use only its keys.")
+                "\(name) may have only some of the keys that were selected, so it does not tell "
+                    + "which keys to delete. Omit --prefix and --prune to use only its keys.")
         }
         return file
     }
@@ -94,8 +94,8 @@ struct KeySource {
         let text = "\(outside.count) keys of \(name), such as \(example.shellText), "
         guard outside.count < all.pairs.count else {
             throw ToolError(
-                "all \(text)are not below \(prefix.shellText). The keys of a file keep their names. "
-                    + "To copy keys to another prefix, use `export --dir`. Nothing was changed.")
+                "all \(text)are not below \(prefix.shellText). The keys of a file keep their "
+                    + "names. To copy keys to another prefix, use `export --dir`.")
         }
         ToolOutput.writeError("\(text)are not below \(prefix.shellText), and are not selected.\n")
         return KeySet(revision: all.revision, pairs: all.pairs.filter { $0.key.hasPrefix(prefix) })

@@ -14,7 +14,7 @@ import RuntimeCore
 /// for a node with a TTL, and revisions are indexes of the v2 store.
 struct V2UndoKeys: UndoKeys {
     /// The v2 error codes that mean a conflict: the key is missing, exists or has changed, is a
-    /// file instead of a directory or the reverse, is the root, or is a directory that is not empty.
+    /// file instead of a directory or the reverse, is the root, or is a directory with content.
     private static let conflicts: Set<UInt64> = [100, 101, 102, 104, 105, 107, 108]
     private static let notADirectory: UInt64 = 104
     private static let exists: UInt64 = 105
