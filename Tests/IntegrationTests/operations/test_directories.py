@@ -187,7 +187,8 @@ def test_forbidden_key_stops_the_import(place, count):
 
     def run(keys, *flags, code):
         entries = [{"key": key, "value": "1"} for key in [*keys, *(f"/own/{number}" for number in range(count))]]
-        return place.ctl("import", "-", "--user", "ann:a", *flags, code=code, data=json.dumps({"keys": entries}).encode())
+        file = json.dumps({"keys": entries}).encode()
+        return place.ctl("import", "-", "--user", "ann:a", *flags, code=code, data=file)
 
     def stored():
         return place.ctl("get", "/", "--prefix", "--keys-only", "--user", "root:r").stdout.split()
