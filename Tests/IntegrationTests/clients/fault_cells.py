@@ -209,13 +209,19 @@ def watch(cell):
 
 
 def make_mirror(cell):
-    """Copies every key once and in order to a member that has no fault."""
+    """Copies every key once to a member that has no fault: the first ones in any order, and later ones in order."""
     mirror = cell.run.mirror
     command = cell.start("make-mirror", "--prefix=events/", f"--dest-prefix={cell.name}/",
                          mirror.member.client)
-    list(follow(cell, command, lambda: [
-        kv.key.decode().replace(cell.name, "events")
-        for kv in mirror.keys(f"{cell.name}/") for _ in range(kv.version)]))
+    cell.until(lambda: mirror.keys(f"{cell.name}/"), "the first key", command)
+    first = {kv.key.decode(): place for place, kv in enumerate(cell.observer.keys("events/"))}
+
+    def received():
+        keys = [kv.key.decode().replace(cell.name, "events")
+                for kv in mirror.keys(f"{cell.name}/") for _ in range(kv.version)]
+        count = len(list(itertools.takewhile(first.__contains__, keys)))
+        return sorted(keys[:count], key=first.get) + keys[count:]
+    list(follow(cell, command, received))
 
 
 def keep_alive(cell):

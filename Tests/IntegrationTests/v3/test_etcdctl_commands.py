@@ -124,10 +124,9 @@ def play(tool, server):
                     run(f"txn {number}, {form}", ["-w", form, "txn", "-i"], data=text)
         for line in HELP:
             run(f"help: {line}", line.split())
-            # The flag and the commands that etcd's program does not have.
+            # The one flag that etcd's program does not have.
             shown = found[f"help: {line}"][1]
-            shown[:] = [each for each in shown if "-kill-after duration" not in each
-                        and not re.match(r"\s*(history|undo|export|diff|import) +[A-Z]", each)]
+            shown[:] = [each for each in shown if "-kill-after duration" not in each]
         for script in ctl_scripts.STREAMS:
             alone.empty()
             found[f"streams, {script.__name__}"] = as_json(script(Ctl([member]), tool))
@@ -157,7 +156,13 @@ def recorded():
 
 @pytest.fixture(scope="module")
 def outputs(program):
-    return play(program, harness.OURS)
+    """Our outputs, without the lines of the help that list our own commands."""
+    found = play(program, harness.OURS)
+    for label, output in found.items():
+        for lines in [] if label.startswith("streams") else output[1:]:
+            if "Key-value commands" in lines:
+                lines[:] = [each for each in lines if not re.match(" (history|undo|export|diff|import) [A-Z]", each)]
+    return found
 
 
 @pytest.mark.parametrize("group", ["keys", "leases", "auth", "state", "newer", "alarms", "txn",
