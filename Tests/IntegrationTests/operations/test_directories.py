@@ -5,10 +5,12 @@ import os
 import pty
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import harness
+from little_memory import limited
 from transfer_tools import Place
 from v3_client import Client
 
@@ -294,6 +296,35 @@ def test_killed_import(start, tmp_path, closing, flags, resumes):
         assert place.keys("/p/") == files | others
     place.ctl("undo", *resume, "--yes", code=int(resumes))
     assert place.keys("/p/") == others | {"surplus": b"old", "d/00000": b"old"}
+
+
+@pytest.mark.long
+@everywhere("ours", "etcd")
+@pytest.mark.parametrize("other", ["/elsewhere/", "/p/other/"])
+def test_undo_beside_another_writer(place, saved, other):
+    """The import keeps its file only if its revisions would also select a key of the other writer."""
+    place.write("p", {str(number): b"new" for number in range(4000)})
+    with ThreadPoolExecutor() as pool, Client(place.member.client) as client:
+        importing = pool.submit(place.ctl, "import", "p", "--prefix", "/p/", "--yes")
+        count = 0
+        while not importing.done():
+            client.put(f"{other}{count}", "stays")
+            count += 1
+    assert other == "/p/other/" or os.listdir(saved) == []
+    place.undo(importing.result())
+    assert list(place.keys("/").values()) == [b"stays"] * count
+    assert os.listdir(saved) == []
+
+
+@pytest.mark.long
+def test_large_documents_with_little_memory(closing, tmp_path):
+    place = Place(limited(closing(harness.Member("small")), 128).start().wait_ready(), tmp_path)
+    files = {str(number): bytes([65 + number % 26]) * 1_000_000 for number in range(100)}
+    place.write("p", files)
+    place.ctl("import", "p", "--prefix", "/p/", "--yes")
+    place.ctl("export", "--prefix", "/p/", "--dir", "copy")
+    assert place.files("copy") == files
+    place.ctl("diff", "-", data=place.ctl("export", "--prefix", "/p/").stdout)
 
 
 @pytest.mark.long

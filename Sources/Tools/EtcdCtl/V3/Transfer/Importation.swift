@@ -175,18 +175,17 @@ struct Importation {
         invocation.suggestion("undo --resume \(Bytes(saved).shellText)")
     }
 
-    /// Returns an `undo --revision`; `nil` if the revisions of the import are not known, if others
-    /// lie between them, or if the user may not read the keys that it would select.
+    /// Returns an `undo --revision`; `nil` if the revisions of the import are not known, if it
+    /// would take back other changes, or if the user may not read the keys that it would select.
     private func undoByRevisions() async -> String? {
-        guard resumed == nil, let keys = keys as? V3UndoKeys,
-            let revisions = keys.ownRevisions(of: plan.changes.count)
-        else { return nil }
+        guard resumed == nil, let keys = keys as? V3UndoKeys else { return nil }
         let names = plan.changes.map(\.key)
         let isSingle = prefix == nil && names.count == 1 && names[0].firstIndex(of: 0) == nil
         let key = prefix ?? (isSingle ? names[0] : KeyPath.commonDirectory(of: names))
-        if prefix == nil, !isSingle {
-            let range = KeyArguments(prefix: key)
-            guard (try? await keys.count(range.key, range.end)) != nil else { return nil }
+        let range = isSingle ? KeyArguments(key: key, end: .empty) : KeyArguments(prefix: key)
+        if prefix == nil, (try? await keys.count(range.key, range.end)) == nil { return nil }
+        guard let revisions = await keys.ownRevisions(of: names.count, in: range) else {
+            return nil
         }
         return Reversal.command(revisions, key: key, flags: isSingle ? "" : " --prefix", invocation)
     }

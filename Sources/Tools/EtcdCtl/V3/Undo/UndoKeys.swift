@@ -232,14 +232,16 @@ final class V3UndoKeys: UndoKeys {
         }
     }
 
-    /// Returns the revisions of all writes so far; `nil` unless they have `count` changes, and
-    /// follow each other without a gap.
-    func ownRevisions(of count: Int) -> ClosedRange<Int64>? {
+    /// Returns the revisions from the first write to the last; `nil` unless the writes have `count`
+    /// changes, and no other revision between them has changed a key of `selection`.
+    func ownRevisions(of count: Int, in selection: KeyArguments) async -> ClosedRange<Int64>? {
         let (revisions, changes) = written.withLock { $0 }
-        guard changes == count, let first = revisions.min(), let last = revisions.max(),
-            (first...last).count == revisions.count
-        else { return nil }
-        return first...last
+        guard changes == count, let first = revisions.min(), let last = revisions.max() else {
+            return nil
+        }
+        if (first...last).count == revisions.count { return first...last }
+        let events = try? await context.events(of: selection, in: first...last) { _ in false }
+        return events?.count == count ? first...last : nil
     }
 
     func write(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
