@@ -73,10 +73,10 @@ def test_recipe_with_git(place):
     place.write("pay", edited)
     place.git("rm", "-rq", "pay/retired")
     patch = place.ctl("diff", *staging, code=1).stdout
-    place.git("apply", "-R", "--directory=pay", data=patch)
+    place.git("apply", "-R", data=patch, cwd="pay")
     assert place.git("status", "--porcelain", "--untracked-files=no", "pay") == b"D  pay/retired/old\n"
     assert place.files("pay") == files | {"retired/old": b"old\n", ".gitattributes": b"* -text\n"}
-    place.git("apply", "--directory=pay", data=patch)
+    place.git("apply", data=patch)
     assert place.files("pay") == edited | {".gitattributes": b"* -text\n"}
     kept = place.ctl("import", *staging, "--dry-run").stdout
     assert b'unless you give --prune: 1, such as "/staging/pay/retired/old"' in kept

@@ -14,9 +14,13 @@ struct Patch {
     let lines: LineDiff
     /// The name of the key's file.
     private let path: Bytes
+    private let folder: Bytes
 
-    /// - Parameter prefix: the start of the key, which is not part of the file's name.
-    init(_ change: UndoChange, below prefix: Bytes) {
+    /// - Parameters:
+    ///   - prefix: the start of the key, which is not part of the file's name.
+    ///   - folder: what the name has in its place.
+    init(_ change: UndoChange, below prefix: Bytes, in folder: Bytes) {
+        self.folder = folder
         self.change = change
         lines = LineDiff(from: change.present?.value ?? .empty, to: change.value ?? .empty)
         let isAbsolute = prefix.isEmpty && change.key.hasPrefix([KeyPath.slash])
@@ -136,6 +140,7 @@ struct Patch {
 
     /// Returns the path after `side`, quoted as git does it if it has unusual characters.
     private func name(_ side: String) -> OutputText {
+        let path = folder + self.path
         let isVisible = Self.escaped(path) == path
         var text = Array(side.utf8)
         var isQuoted = false

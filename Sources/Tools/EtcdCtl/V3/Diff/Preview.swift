@@ -15,9 +15,10 @@ struct Preview {
 
     /// - Parameters:
     ///   - prefix: the start of all keys, which is not part of the names of their files.
+    ///   - folder: what these names have in its place.
     ///   - isWhole: if false, a patch that does not fit is left out and counted.
     init(
-        _ changes: [UndoChange], below prefix: Bytes, isWhole: Bool,
+        _ changes: [UndoChange], below prefix: Bytes, in folder: Bytes = .empty, isWhole: Bool,
         isForTerminal: Bool = isatty(STDOUT_FILENO) == 1
     ) {
         let progress = ProgressLine("comparing the values", of: changes.count, unit: "keys")
@@ -28,7 +29,7 @@ struct Preview {
         var names = OutputText()
         for (place, change) in changes.enumerated() {
             progress.advance(to: place, of: changes.count)
-            let patch = Patch(change, below: prefix)
+            let patch = Patch(change, below: prefix, in: folder)
             if isWhole {
                 text.add(patch.text(isForTerminal: isForTerminal))
                 continue

@@ -29,7 +29,8 @@ enum DiffCommand {
         }
         let comparison = try await Comparison(source, deletes: true, invocation)
         let plan = comparison.plan
-        let preview = Preview(plan.changes, below: source.prefix ?? .empty, isWhole: true)
+        let preview = Preview(
+            plan.changes, below: source.prefix ?? .empty, in: source.folder, isWhole: true)
         try ToolOutput.writeWhole(preview.text.bytes)
         comparison.notes.printAsNote()
         if case let count = plan.leased.count, count > 0 {

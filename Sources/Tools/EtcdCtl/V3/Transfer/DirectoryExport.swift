@@ -45,9 +45,10 @@ struct DirectoryExport {
         let existing = Set(before.files)
         let changed = try compare(pairs, with: existing, in: directory)
         if !before.unfinished.isEmpty || !changed.isEmpty || !stale.isEmpty {
-            let isMarked = before.unfinished.contains(KeyPath.unfinished)
-            try directory.at(KeyPath.unfinished) { parent, name throws(FileError) in
-                try parent.write(name, .empty, replacing: isMarked, mark: 0)
+            if !before.unfinished.contains(KeyPath.unfinished) {
+                try directory.at(KeyPath.unfinished) { parent, name throws(FileError) in
+                    try parent.write(name, .empty, replacing: false, mark: 0)
+                }
             }
             let markers = before.unfinished.filter { $0 != KeyPath.unfinished }
             try remove(stale + markers, for: paths, in: directory, before)

@@ -63,7 +63,8 @@ enum ImportCommand {
         }
         return Importation(
             keys: comparison.keys, wanted: comparison.wanted, present: comparison.present,
-            plan: comparison.plan, prefix: source.prefix, checksum: source.checksum,
+            plan: comparison.plan, prefix: source.prefix, folder: source.folder,
+            checksum: source.checksum,
             notes: comparison.notes,
             invocation: invocation)
     }

@@ -17,6 +17,8 @@ struct Importation {
     let plan: UndoPlan
     /// The value of `--prefix`, if it is given.
     let prefix: Bytes?
+    /// See `KeySource.folder`.
+    var folder = Bytes.empty
     /// The checksum of the source.
     let checksum: UInt64
     /// What to show after the diff.
@@ -31,7 +33,7 @@ struct Importation {
 
     func run() async throws(ToolError) {
         let (isAtomic, free) = try await check()
-        plan.show(isWhole: invocation.isOn("dry-run"), below: prefix ?? .empty)
+        plan.show(isWhole: invocation.isOn("dry-run"), below: prefix ?? .empty, in: folder)
         notes.print()
         for key in plan.conflicts { writer.report(.conflict, of: key) }
         if invocation.isOn("dry-run") { return }

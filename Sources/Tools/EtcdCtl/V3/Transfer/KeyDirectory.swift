@@ -29,6 +29,17 @@ final class KeyDirectory {
         do throws(FileError) { root = try PosixDirectory(name) } catch { throw ToolError(error) }
     }
 
+    /// Returns the path of a directory within its git repository, with a final slash. It is empty
+    /// at the top of a repository, and outside of one.
+    static func pathInRepository(of name: String) -> Bytes {
+        let files = PosixFileSystem()
+        let path = Bytes((files.resolved(name) ?? "") + "/")
+        let tops = KeyPath.parents(of: [path]).filter {
+            (try? files.info($0.text + "/.git")) != nil
+        }
+        return tops.max().map { path.dropFirst($0.count + 1) } ?? .empty
+    }
+
     /// Lists all files and directories.
     ///
     /// - Throws: if there is anything else, such as a symbolic link.

@@ -16,6 +16,9 @@ struct KeySource {
     /// The value of `--prefix`; `nil` if only the keys of the source are compared.
     let prefix: Bytes?
     let isV2: Bool
+    /// The start of the paths in a diff. `git apply` takes them from the top of the repository, and
+    /// silently skips those outside of the current directory.
+    let folder: Bytes
     private(set) var keys: KeySet
     /// Returns whether the source never shows a key that has this name in its path.
     let ignores: (Bytes) -> Bool
@@ -25,6 +28,7 @@ struct KeySource {
         let name = invocation.arguments[0]
         let isDirectory = name != "-" && (try? PosixFileSystem().info(name))?.isDirectory == true
         isV2 = invocation.isOn("v2")
+        folder = isDirectory ? KeyDirectory.pathInRepository(of: name) : .empty
         prefix = try Self.prefix(invocation, isV2: isV2)
         let source = try Self.read(name, isDirectory: isDirectory, below: prefix, isWhole: isWhole)
         let isListing = source.isV2Listing
