@@ -7,8 +7,14 @@
 static const unsigned char api_js[] = {
 #embed "../../APIs/EtcdConsole/Page/api.js"
 };
+static const unsigned char authors_js[] = {
+#embed "../../APIs/EtcdConsole/Page/authors.js"
+};
 static const unsigned char changes_js[] = {
 #embed "../../APIs/EtcdConsole/Page/changes.js"
+};
+static const unsigned char clients_js[] = {
+#embed "../../APIs/EtcdConsole/Page/clients.js"
 };
 static const unsigned char console_css[] = {
 #embed "../../APIs/EtcdConsole/Page/console.css"
@@ -70,6 +76,9 @@ static const unsigned char plots_js[] = {
 static const unsigned char preview_js[] = {
 #embed "../../APIs/EtcdConsole/Page/preview.js"
 };
+static const unsigned char rankings_js[] = {
+#embed "../../APIs/EtcdConsole/Page/rankings.js"
+};
 static const unsigned char search_js[] = {
 #embed "../../APIs/EtcdConsole/Page/search.js"
 };
@@ -88,6 +97,9 @@ static const unsigned char transfer_js[] = {
 static const unsigned char undo_js[] = {
 #embed "../../APIs/EtcdConsole/Page/undo.js"
 };
+static const unsigned char usage_js[] = {
+#embed "../../APIs/EtcdConsole/Page/usage.js"
+};
 static const unsigned char value_js[] = {
 #embed "../../APIs/EtcdConsole/Page/value.js"
 };
@@ -97,7 +109,9 @@ static const unsigned char writer_js[] = {
 
 static const struct console_file files[] = {
     {"api.js", api_js, sizeof api_js},
+    {"authors.js", authors_js, sizeof authors_js},
     {"changes.js", changes_js, sizeof changes_js},
+    {"clients.js", clients_js, sizeof clients_js},
     {"console.css", console_css, sizeof console_css},
     {"console.js", console_js, sizeof console_js},
     {"detail.js", detail_js, sizeof detail_js},
@@ -118,12 +132,14 @@ static const struct console_file files[] = {
     {"place.js", place_js, sizeof place_js},
     {"plots.js", plots_js, sizeof plots_js},
     {"preview.js", preview_js, sizeof preview_js},
+    {"rankings.js", rankings_js, sizeof rankings_js},
     {"search.js", search_js, sizeof search_js},
     {"stores.js", stores_js, sizeof stores_js},
     {"summaries.js", summaries_js, sizeof summaries_js},
     {"texts.js", texts_js, sizeof texts_js},
     {"transfer.js", transfer_js, sizeof transfer_js},
     {"undo.js", undo_js, sizeof undo_js},
+    {"usage.js", usage_js, sizeof usage_js},
     {"value.js", value_js, sizeof value_js},
     {"writer.js", writer_js, sizeof writer_js},
 };

@@ -75,12 +75,13 @@ async function request(
     }
 }
 
-const session = { token: '', basic: '', user: '', isV2Guest: false };
+/** `v2Root` exists while only v2 authentication is enabled, as `{password, token, time}`. */
+const session = { token: '', basic: '', user: '', isV2Guest: false, v2Root: undefined };
 export const user = () => session.user;
 export const hasV2User = () => Boolean(session.basic);
 
 export function logOut() {
-    Object.assign(session, { token: '', basic: '', user: '', isV2Guest: false });
+    Object.assign(session, { token: '', basic: '', user: '', isV2Guest: false, v2Root: undefined });
 }
 
 /** Sends a request to the member and returns the response. Throws the member's own error text. */
@@ -142,17 +143,40 @@ export async function logIn(api, name, password) {
     logOut();
     const basic = 'Basic ' + btoa(toBytes(`${name}:${password}`));
     if (api === 'v3') session.token = (await call('auth/authenticate', { name, password })).token;
+    else session.v2Root = { password, time: 0 };
     Object.assign(session, { basic, user: name });
 }
 
 /** Makes a unary call of the v3 API through the JSON gateway. */
-export async function call(method, body = {}, options = {}) {
-    const response = await send('v3/' + method, session.token, {
+export async function call(method, body = {}, { token = session.token, ...options } = {}) {
+    const response = await send('v3/' + method, token, {
         method: 'POST',
         body: JSON.stringify(body),
         ...options,
     });
     return response.json();
+}
+
+/** Half of the time for which the token of a v2 root is valid. */
+const v2TokenMilliseconds = 300_000;
+
+/**
+ * Makes a call that tells root more than other users. With only v2 authentication, a v2 root needs a token for
+ * that. Other v2 users get no token, and call without one.
+ */
+export async function callAsRoot(method, body) {
+    const login = session.v2Root;
+    if (!login) return call(method, body);
+    if (Date.now() - login.time > v2TokenMilliseconds) {
+        login.time = Date.now();
+        login.token = call('auth/authenticate', { name: session.user, password: login.password })
+            .then(({ token }) => token, (failure) => {
+                if (failure.status === 400) return '';
+                login.time = 0;
+                throw failure;
+            });
+    }
+    return call(method, body, { token: await login.token });
 }
 
 /** The responses of a streaming call, until `signal` aborts it. */

@@ -1,5 +1,6 @@
 // The list of recent changes below a folder, with the buttons that undo them.
 
+import { authorLabel } from './authors.js';
 import { button, h, moment, number, readable } from './dom.js';
 import { changesOf, Compacted, namesMax, newestRevision, Past, unconfirmed } from './history.js';
 import { paged, preview } from './preview.js';
@@ -27,6 +28,14 @@ function summary({ count, deleted }) {
     return deleted
         ? t('{0} keys, {1} of them deleted', number(count), number(deleted))
         : t('{0} keys written', number(count));
+}
+
+/** Returns the text for the authors of an entry. A known author never stands for revisions of unknown ones. */
+function authorsText({ authors }) {
+    const all = [...new Set(authors.values())];
+    if (all.length === 1) return all[0];
+    const names = all.slice(0, namesMax).map((each) => each || t('not known')).join(', ');
+    return all.length > namesMax ? `${names} ${t('and {0} more', number(all.length - namesMax))}` : names;
 }
 
 /** Returns the form for a range of revisions, which calls `choose` with its ends in ascending order. */
@@ -82,13 +91,15 @@ export class RecentChanges {
         this.#task.start();
     }
 
-    #row(change, showsRevision) {
+    /** `run` is the entry of the change if that has several revisions. */
+    #row(change, run) {
         return h(
             'li',
             { class: change.isDeleted ? 'removed' : '' },
             h('a', { class: 'mono', href: this.#tool.linkTo(change.key) }, readable(change.key)),
             h('small', {}, change.isDeleted ? t('deleted') : change.isCreated ? t('created') : t('changed')),
-            showsRevision && h('small', {}, t('Revision: {0}', number(change.revision))),
+            run && h('small', {}, t('Revision: {0}', number(change.revision))),
+            run && authorLabel(run.authors.get(change.revision)),
             !change.isCreated && this.#tool.isWritable() && button(t('Restore'), () => this.#restore(change)),
         );
     }
@@ -102,7 +113,7 @@ export class RecentChanges {
             try {
                 const changes = await changesOf(prefix, entry.from, entry.to, signal);
                 changes.sort((a, b) => b.revision - a.revision);
-                content.replaceChildren(paged(changes, (each) => this.#row(each, entry.from < entry.to)));
+                content.replaceChildren(paged(changes, (each) => this.#row(each, entry.from < entry.to && entry)));
             } catch (failure) {
                 content.replaceChildren(explained(failure).message);
             }
@@ -118,7 +129,7 @@ export class RecentChanges {
             : t('Revisions: {0} to {1}', number(from), number(to));
         const action = this.#tool.isWritable() && button(t('Undo'), () => this.#undo(from, to));
         const time = h('time', {}, entry.time ? moment(entry.time) : t('time unknown'));
-        const header = h('header', {}, h('b', {}, title), time, action);
+        const header = h('header', {}, h('b', {}, title), time, authorLabel(authorsText(entry)), action);
         if (entry.count > namesMax) return h('li', {}, header, this.#folded(entry));
         return h('li', {}, header, h('ul', { class: 'rows' }, entry.first.map((each) => this.#row(each))));
     }

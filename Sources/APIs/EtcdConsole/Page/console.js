@@ -1,10 +1,11 @@
 // The frame of the page: login, navigation, shortcuts, and the status that the views show.
 
 import { diagnosis, Failure, fault, logIn, logOut, metrics, status, user } from './api.js';
+import { Clients } from './clients.js';
 import { h, markCurrent, moment } from './dom.js';
 import { hasDraft } from './editor.js';
 import { KeyBrowser } from './keys.js';
-import { leases } from './leases.js';
+import { Leases } from './leases.js';
 import { health, overview } from './overview.js';
 import { Samples } from './plots.js';
 import { v2, v3 } from './stores.js';
@@ -30,7 +31,8 @@ const views = () =>
         ['', t('Overview'), overview],
         ['v3', t('Keys'), () => new KeyBrowser('v3', v3, isWritable)],
         latest.v2Keys !== undefined && ['v2', t('v2 keys'), () => new KeyBrowser('v2', v2, isWritable)],
-        ['leases', t('Leases'), leases],
+        ['leases', t('Leases'), () => new Leases()],
+        ['clients', t('Clients'), () => new Clients()],
     ].filter(Boolean);
 
 const main = h('main', { id: 'main', tabindex: '-1' });
@@ -235,7 +237,7 @@ async function poll() {
 }
 
 const shortcuts = () => [
-    ['1 – 4', t('Views')],
+    [`1 – ${views().length}`, t('Views')],
     ['/', t('Key or prefix')],
     ['w', t('Watch')],
     ['↑ ↓', t('Next key')],

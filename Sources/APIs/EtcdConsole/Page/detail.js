@@ -1,7 +1,8 @@
 // The panel of the open key: its metadata, its value, its older values, and the buttons that change it.
 
+import { authorLabel } from './authors.js';
 import { difference } from './difference.js';
-import { button, h, moment, number, readable, size, timeLeft } from './dom.js';
+import { button, h, leaseLink, moment, number, readable, size, timeLeft } from './dom.js';
 import { dialog, edit, isEditable } from './editor.js';
 import { kubernetesType } from './kubernetes.js';
 import { t } from './texts.js';
@@ -21,13 +22,14 @@ function typeFacts(value) {
         );
 }
 
-/** Returns an element that shows when a record was written, as soon as the member has said so. */
-function timeOf(store, { revision }) {
-    const output = h('time', {}, '–');
-    store.time(revision).then((time) => {
-        if (time) output.textContent = moment(time);
+/** Returns the elements that show when a record was written and by whom, as soon as the member has said so. */
+function originOf(store, { revision }) {
+    const when = h('time', {}, '–'), who = authorLabel();
+    store.origins([revision]).then(([{ time, author }]) => {
+        if (time) when.textContent = moment(time);
+        who.textContent = author;
     }, () => {});
-    return output;
+    return [when, who];
 }
 
 /** Returns the list of the values before a record. A click on one calls `choose` with its record. */
@@ -42,7 +44,7 @@ function olderValues(store, record, choose) {
                 if (!previous) break;
                 const label = [
                     number(previous.revision),
-                    timeOf(store, previous),
+                    ...originOf(store, previous),
                     h('small', {}, excerpt(previous.value)),
                 ];
                 items.append(h('li', {}, button(label, () => choose(previous))));
@@ -225,9 +227,10 @@ export class KeyDetail {
             fact(t('Creation revision'), number(record.created)),
             record.version && fact(t('Version'), number(record.version)),
             fact(t('Size'), size(record.value.length)),
-            this.#store.time && fact(t('Changed'), timeOf(this.#store, record)),
+            this.#store.origins && fact(t('Changed'), originOf(this.#store, record)),
             !isOlder && Boolean(record.ttl || Number(record.lease)) &&
             h('div', {}, h('dt', {}, t('Expires in')), this.#timeLeft),
+            !isOlder && Boolean(Number(record.lease)) && fact(t('Lease'), leaseLink(record.lease)),
         ]);
     }
 

@@ -25,6 +25,36 @@ export function nameField(label, properties) {
     return h('input', { 'aria-label': label, placeholder: label, ...verbatim, ...properties });
 }
 
+/** Returns the row with the headings of a table. */
+export const headings = (labels) => h('tr', {}, labels.map((label) => h('th', { scope: 'col' }, label)));
+
+/** Returns a row with one cell for each label. A narrow window shows the labels in the cells. */
+export const row = (labels, cells) =>
+    h(
+        'tr',
+        {},
+        labels.map((label, index) =>
+            index ? h('td', { 'data-label': label }, cells[index]) : h('th', { scope: 'row' }, cells[0])
+        ),
+    );
+
+export const table = (labels, rows) =>
+    h('table', {}, h('thead', {}, headings(labels)), h('tbody', {}, rows.map((cells) => row(labels, cells))));
+
+/**
+ * Gives an element new children, which must have no listeners. The nodes that are the same as before stay, so
+ * that the focus, the selection and the scroll position survive.
+ */
+export function patch(element, children) {
+    const old = [...element.childNodes], next = children.filter(Boolean);
+    next.forEach((child, index) => {
+        if (!old[index]) element.append(child);
+        else if (old[index].cloneNode().isEqualNode(child.cloneNode())) patch(old[index], [...child.childNodes]);
+        else old[index].replaceWith(child);
+    });
+    for (const child of old.slice(next.length)) child.remove();
+}
+
 /** Marks one of several links as the one that is open. */
 export function markCurrent(links, current) {
     for (const link of links) {
@@ -56,6 +86,11 @@ export function readable(bytes) {
 }
 
 export const hex = (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0');
+
+/** Returns the ID of a lease as etcdctl prints it. */
+export const leaseName = (id) => BigInt.asUintN(64, BigInt(id)).toString(16).padStart(16, '0');
+
+export const leaseLink = (id) => h('a', { class: 'mono', href: `#leases:${leaseName(id)}` }, leaseName(id));
 
 const format = (value, options) => new Intl.NumberFormat(language, options).format(value);
 const unit = (value, name, digits = 0) =>

@@ -1,12 +1,15 @@
 // The changes below the open prefix as they happen.
 
 import { closed } from './api.js';
+import { authorLabel } from './authors.js';
 import { button, clock, h, number, readable } from './dom.js';
 import { t } from './texts.js';
 import { excerpt } from './value.js';
 
 /** The most changes that are shown. */
 const changesMax = 200;
+/** The pause between two requests for authors. */
+const authorsMilliseconds = 500;
 
 export class Feed {
     element = h('section', { class: 'card feed', hidden: true, 'aria-label': t('Changes') });
@@ -19,6 +22,9 @@ export class Feed {
     #owner;
     /** The controller of the latest watch. */
     #watch;
+    /** The revision of each label whose author has not been requested. */
+    #unsigned = new Map();
+    #isSigning = false;
 
     /** `owner.changed(change)` is called for the changes that are shown, and `owner.missed()` if others may be missing. */
     constructor(store, place, owner) {
@@ -83,6 +89,22 @@ export class Feed {
         if (batch.isCut || this.#rows.childElementCount > changesMax) this.#limit.hidden = false;
         while (this.#rows.childElementCount > changesMax) this.#rows.lastChild.remove();
         batch.isCut = false;
+        this.#sign();
+    }
+
+    /** Reads the authors of the rows that are still shown, with one request at a time. */
+    async #sign() {
+        for (const label of this.#unsigned.keys()) if (!label.isConnected) this.#unsigned.delete(label);
+        if (this.#isSigning || !this.#unsigned.size) return;
+        this.#isSigning = true;
+        const labels = [...this.#unsigned.keys()], revisions = [...this.#unsigned.values()];
+        this.#unsigned.clear();
+        const known = await this.#store.origins(revisions).catch(() => []);
+        known.forEach(({ author }, index) => labels[index].textContent = author);
+        setTimeout(() => {
+            this.#isSigning = false;
+            this.#sign();
+        }, authorsMilliseconds);
     }
 
     #markGap() {
@@ -92,12 +114,14 @@ export class Feed {
     }
 
     #show(change) {
-        const { key, value, isDeleted, isDirectory, time } = change;
+        const { key, value, isDeleted, isDirectory, time, revision } = change, author = authorLabel();
+        if (this.#store.origins) this.#unsigned.set(author, revision);
         const link = h('a', { href: isDirectory ? this.#place.link(key) : this.#place.linkTo(key) }, readable(key));
         this.#prepend(
             isDeleted ? 'removed' : '',
             time,
             link,
+            author,
             h('small', {}, isDeleted ? t('deleted') : excerpt(value)),
         );
         this.#owner.changed(change);

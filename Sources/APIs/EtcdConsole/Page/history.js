@@ -1,7 +1,7 @@
 // The past changes below a prefix. Only a watch finds deletions, and it reads forwards without an end.
 // So the changes are read in windows of revisions, the newest window first.
 
-import { call, closed, responseMilliseconds, socket, stream } from './api.js';
+import { closed, responseMilliseconds, socket, stream } from './api.js';
 import { below, v3 } from './stores.js';
 import { t } from './texts.js';
 import { bytesOf, heldBytesMax, tooLarge } from './writer.js';
@@ -170,7 +170,8 @@ function runLength(found) {
 function entryOf(run) {
     const sum = (name) => run.reduce((total, each) => total + each[name], 0);
     const [{ revision: to, time, first }] = run;
-    return { from: run.at(-1).revision, to, time, count: sum('count'), deleted: sum('deleted'), first };
+    const authors = new Map(run.map(({ revision, author = '' }) => [revision, author]));
+    return { from: run.at(-1).revision, to, time, authors, count: sum('count'), deleted: sum('deleted'), first };
 }
 
 /** A reader of the changes below a prefix, backwards from a revision. */
@@ -199,9 +200,9 @@ export class Past {
     }
 
     /**
-     * Returns up to `most` further entries, perhaps none, as `{from, to, time, count, deleted, first}`. An entry is one revision
-     * or a long run of similar ones. Reads one window at most, and none once it has passed revision `floor`.
-     * It may be called again after a failure.
+     * Returns up to `most` further entries, perhaps none, as `{from, to, time, authors, count, deleted, first}`.
+     * An entry is one revision or a long run of similar ones, and `authors` has the author of each revision.
+     * Reads one window at most, and none once it has passed revision `floor`. It may be called again after a failure.
      */
     async older(most, floor, signal) {
         const pending = this.#pending, entries = [];
@@ -224,9 +225,9 @@ export class Past {
                 this.span = Math.ceil((this.to - reached) / 2);
                 return [];
             }
-            const known = found.length ? await times(found.map((each) => each.revision)).catch(() => []) : [];
+            const known = found.length ? await v3.origins(found.map((each) => each.revision)).catch(() => []) : [];
             signal.throwIfAborted();
-            found.forEach((each, index) => each.time = known[index]);
+            found.forEach((each, index) => Object.assign(each, known[index]));
             const isFull = found.length === revisionsMax;
             const first = isFull ? found.at(-1).revision : from;
             this.span = isFull ? Math.max(spanMin, 2 * (this.to - first)) : 8 * this.span;
@@ -261,10 +262,4 @@ export async function changesOf(prefix, from, to, signal) {
     }
     if (!await readChanges(prefix, from, to, take, signal)) throw new Error(unconfirmed());
     return changes;
-}
-
-/** When revisions were written, in milliseconds; 0 where the member does not know. */
-async function times(revisions) {
-    const entries = revisions.map((revision) => ({ revision: String(revision) }));
-    return (await call('history/times', { entries })).entries.map((each) => Number(each.time ?? 0));
 }

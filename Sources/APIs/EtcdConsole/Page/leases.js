@@ -1,88 +1,124 @@
-// All leases of the v3 API with their remaining time and their keys.
+// The leases of the v3 API that the user may see, with their remaining time, their keys and their owners.
 
-import { call } from './api.js';
-import { button, h, number, readable, readAt, timeLeft } from './dom.js';
-import { Place } from './place.js';
+import { call, callAsRoot, toBytes } from './api.js';
+import { button, h, headings, leaseName, nameField, number, patch, readAt, remaining, row, timeLeft } from './dom.js';
 import { v3 } from './stores.js';
 import { t } from './texts.js';
+import { afterTyping, clientLine, foreign, keysLine, silentNotes } from './usage.js';
 
 const pageMax = 50, keysMax = 5;
-const place = new Place('v3');
 
-/** Returns the row of a lease. While the lease lasts, `live` has a function for the row that reads its time again. */
-function leaseRow(id, { TTL = 0, grantedTTL, keys = [] }, live) {
-    const left = h('span'), bar = h('i');
-    // The page cannot see keep-alives, so it shows the TTL that the member reports, and does not count down.
-    function show(seconds) {
-        left.textContent = timeLeft(seconds);
-        bar.style.width = `${100 * Math.max(0, seconds ?? 0) / Number(grantedTTL)}%`;
-        if (seconds < 0) live.delete(row);
-    }
-    const links = keys.slice(0, keysMax).map(atob).map((key) => h('a', { href: place.linkTo(key) }, readable(key)));
-    const rest = keys.length > keysMax ? t('and {0} more', number(keys.length - keysMax)) : '';
-    const row = h(
-        'tr',
-        {},
-        h('th', { scope: 'row', class: 'mono' }, BigInt(id).toString(16)),
-        h('td', { 'data-label': t('Expires in') }, left, h('span', { class: 'bar' }, bar)),
-        h('td', { 'data-label': t('Keys') }, ...links, rest),
-    );
-    live.set(row, () => v3.remaining(id).then(show, () => show()));
-    show(Number(TTL));
-    return row;
+function ownerCell({ owner, renewal: { age_ms: age = 0, grant = false } = {} }) {
+    if (!owner) return h('span', { class: 'soft' }, t('not known'));
+    const time = remaining(Number(age) / 1000);
+    const last = grant ? t('granted {0} ago, no keep-alive yet', time) : t('last keep-alive {0} ago', time);
+    return [clientLine(owner), h('small', {}, foreign(owner.agent), last)];
 }
 
-export function leases() {
-    let ids = [], isUpdating = false;
+export class Leases {
+    #title = h('h1', {}, t('Leases'));
+    #read = readAt(() => this.#load());
+    #filter = nameField(t('Filter by ID, key or owner'), { type: 'search', oninput: afterTyping(() => this.#load()) });
+    #notes = h('div', { class: 'warnings', role: 'alert' });
+    #head = h('thead');
+    #body = h('tbody');
+    #message = h('p', { class: 'soft', role: 'status' }, t('Loading …'));
+    #more = button(t('Show more'), () => this.#load(this.#next), { hidden: true });
+    element = h(
+        'section',
+        { class: 'card leases' },
+        [this.#title, this.#read.element, this.#filter, this.#notes],
+        [h('table', {}, this.#head, this.#body), this.#message, this.#more],
+    );
+
     /** For the row of each lease that has not ended, a function that reads its time again. */
-    const rows = new Map(), read = readAt(list);
-    const body = h('tbody'), message = h('p', { class: 'soft', role: 'status' }, t('Loading …'));
-    const more = button(t('Show more'), () => load().catch(fail), { hidden: true });
-    const title = h('h1', {}, t('Leases'));
+    #live = new Map();
+    /** The request for the next page, and the latest request. */
+    #next;
+    #request;
+    #isUpdating = false;
 
-    const fail = (failure) => {
-        message.textContent = failure.message;
-    };
-
-    async function load() {
-        const own = ids, page = ids.slice(0, pageMax);
-        more.hidden = true;
-        try {
-            const all = await Promise.all(page.map((ID) => call('lease/timetolive', { ID, keys: true })));
-            if (own !== ids) return;
-            ids = ids.slice(pageMax);
-            body.append(...all.map((each, index) => leaseRow(page[index], each, rows)));
-        } finally {
-            more.hidden = !ids.length;
-        }
+    search() {
+        this.#filter.select();
     }
 
-    async function list() {
+    /** Shows all leases, or the lease whose ID is in the address. */
+    route(id = '') {
+        this.#filter.value = id;
+        this.#load();
+    }
+
+    /** Reads the times of the rows in and near the window. */
+    async update() {
+        if (this.#isUpdating) return;
+        this.#isUpdating = true;
+        const near = [...this.#live].filter(([each]) => Math.abs(each.getBoundingClientRect().top) < 2 * innerHeight);
+        await Promise.all(near.map(([, refresh]) => refresh()));
+        this.#isUpdating = false;
+    }
+
+    /** Shows the first page, or adds the page that `next` asks for. */
+    async #load(next) {
+        // The lease beyond the page shows that there is another page.
+        const own = this.#request = next ?? { filter: btoa(toBytes(this.#filter.value.trim())), limit: pageMax + 1 };
+        this.#more.hidden = true;
         try {
-            ids = ((await call('lease/leases')).leases ?? []).map((each) => each.ID);
-            read.mark();
-            rows.clear();
-            body.replaceChildren();
-            title.textContent = t('Leases: {0}', number(ids.length));
-            message.textContent = ids.length ? '' : t('There are no leases.');
-            await load();
+            const found = await callAsRoot('usage/leases', own), { leases = [] } = found;
+            if (own !== this.#request) return;
+            const page = leases.slice(0, pageMax);
+            const states = await Promise.all(
+                page.map(({ ID }) => call('lease/timetolive', { ID, keys: true }).catch((failure) => ({ failure }))),
+            );
+            if (own !== this.#request) return;
+            if (!next) this.#begin(found);
+            this.#show(found, page, states);
+            const emptyText = own.filter ? t('No lease matches.') : t('There are no leases.');
+            this.#message.textContent = states.find((each) => each.failure)?.failure.message ??
+                (this.#body.childElementCount ? '' : emptyText);
+            this.#next = { ...own, after: page.at(-1)?.ID };
+            this.#more.hidden = leases.length <= pageMax;
         } catch (failure) {
-            fail(failure);
+            if (own !== this.#request) return;
+            this.#message.textContent = failure.message;
+            this.#more.hidden = !next;
+            // The rows of another filter would look like the result.
+            if (!next) this.#begin();
         }
     }
 
-    const heads = ['Lease', 'Expires in', 'Keys'].map((text) => h('th', { scope: 'col' }, t(text)));
-    const table = h('table', {}, h('thead', {}, h('tr', {}, heads)), body);
-    return {
-        element: h('section', { class: 'card leases' }, title, read.element, table, message, more),
-        route: list,
-        /** Reads the times of the rows in and near the window. */
-        async update() {
-            if (isUpdating) return;
-            isUpdating = true;
-            const near = [...rows].filter(([row]) => Math.abs(row.getBoundingClientRect().top) < 2 * innerHeight);
-            await Promise.all(near.map(([, refresh]) => refresh()));
-            isUpdating = false;
-        },
-    };
+    /** Empties the list for the first page, which is undefined after a failure. */
+    #begin(found) {
+        this.#read.mark();
+        this.#live.clear();
+        this.#body.replaceChildren();
+        this.#title.textContent = found ? t('Leases: {0}', number(Number(found.count ?? 0))) : t('Leases');
+    }
+
+    #show({ has_owners: hasOwners, silent }, page, states) {
+        const labels = [t('Lease'), t('Expires in'), t('Keys'), ...hasOwners ? [t('Owner')] : []];
+        const warning = (name, reason) => t('The owners that use {0} are missing: {1}', name, reason);
+        patch(this.#notes, silentNotes(silent, warning));
+        this.#head.replaceChildren(headings(labels));
+        this.#body.append(...page.map((lease, index) => this.#row(labels, lease, states[index])));
+    }
+
+    #row(labels, lease, { TTL = 0, grantedTTL, keys = [], failure }) {
+        const left = h('span'), bar = h('i');
+        const rest = keys.length > keysMax && t('and {0} more', number(keys.length - keysMax));
+        const element = row(labels, [
+            leaseName(lease.ID),
+            [left, h('span', { class: 'bar' }, bar)],
+            [...keys.slice(0, keysMax).map((key) => keysLine({ key })), rest],
+            ownerCell(lease),
+        ]);
+        // The page cannot see keep-alives, so it shows the TTL that the member reports, and does not count down.
+        const show = (seconds) => {
+            left.textContent = timeLeft(seconds);
+            bar.style.width = `${100 * Math.max(0, seconds ?? 0) / Number(grantedTTL) || 0}%`;
+            if (seconds < 0) this.#live.delete(element);
+        };
+        if (!failure) this.#live.set(element, () => v3.remaining(lease.ID).then(show, () => show()));
+        show(failure ? undefined : Number(TTL));
+        return element;
+    }
 }

@@ -2,7 +2,7 @@
 
 import { backups, findings } from './findings.js';
 import { plots } from './plots.js';
-import { clock, h, number, size, visible } from './dom.js';
+import { clock, h, headings, number, size, visible } from './dom.js';
 import { t } from './texts.js';
 
 const hexadecimal = (id) => BigInt(id ?? 0).toString(16);
@@ -150,7 +150,7 @@ export function overview() {
     const body = h('tbody');
     const rows = new Map();
     const heads = ['Member', 'Client URLs', 'Peer URLs', 'Version', 'Entries behind', 'Database']
-        .map((text) => h('th', { scope: 'col' }, t(text)));
+        .map((text) => t(text));
     const charts = plots(), findingsCard = findings(), backupsCard = backups();
     return {
         element: h(
@@ -161,7 +161,7 @@ export function overview() {
                 'section',
                 { class: 'card' },
                 h('h2', {}, t('Members')),
-                h('table', {}, h('thead', {}, h('tr', {}, heads)), body),
+                h('table', {}, h('thead', {}, headings(heads)), body),
             ),
             h('div', { class: 'pair' }, findingsCard.element, backupsCard.element),
             charts.element,

@@ -5,6 +5,7 @@
 // With `isLossy`, the API may have replaced bytes of its value.
 
 import { call, closed, hasV2User, keys, lines, stream, toBytes, toText } from './api.js';
+import { origins } from './authors.js';
 import { t } from './texts.js';
 
 /** The first key after all that start with `prefix`. */
@@ -168,16 +169,12 @@ export const v3 = {
         return version > 1 ? await this.get(key, revision - 1) : undefined;
     },
 
-    /** When a revision was written, in milliseconds; undefined if the member does not know. */
-    async time(revision) {
-        const { entries } = await call('history/times', { entries: [{ revision: String(revision) }] });
-        return Number(entries[0].time) || undefined;
-    },
+    origins,
 
     /** Seconds until a lease ends; negative if it has ended. */
     remaining: async (lease) => Number((await call('lease/timetolive', { ID: lease })).TTL ?? 0),
 
-    /** Yields undefined when the watch has begun, and then the changes, as `{key, value}` or `{key, isDeleted}`. */
+    /** Yields undefined when the watch has begun, and then the changes, as records that may have `isDeleted`. */
     async *watch(prefix, signal) {
         const created = { create_request: below(prefix) };
         for await (const each of stream('watch', created, signal)) {
@@ -185,7 +182,7 @@ export const v3 = {
             if (canceled) throw closed(reason);
             if (isFirst) yield undefined;
             for (const { type, kv } of events) {
-                yield type === 'DELETE' ? { key: atob(kv.key), isDeleted: true } : record(kv);
+                yield type === 'DELETE' ? { ...record(kv), isDeleted: true } : record(kv);
             }
         }
     },
