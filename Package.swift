@@ -217,11 +217,19 @@ folder(
             "EtcdRequestDispatch",
             ["EtcdNet", "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "RuntimeCore"] + nio),
         module(
+            "EtcdUsage",
+            [
+                "EtcdAuth", "EtcdHTTPServer", "EtcdLease", "EtcdMVCC", "EtcdMembership",
+                "EtcdProto",
+                "EtcdRequests", "EtcdStateMachine", "EtcdV2Store", "Raft", "RuntimeCore",
+            ] + nio),
+        module(
             "EtcdGRPC",
             [
                 "EtcdAuth", "EtcdBackend", "EtcdClient", "EtcdRequestDispatch", "EtcdHTTPServer",
                 "EtcdMVCC", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdReplica",
-                "EtcdStateMachine", "EtcdTLS", "JSON", "Protobuf", "Raft", "RuntimeCore", logging,
+                "EtcdStateMachine", "EtcdTLS", "EtcdUsage", "JSON", "Protobuf", "Raft",
+                "RuntimeCore", logging,
                 .product(name: "Crypto", package: "swift-crypto"),
             ] + nio),
         module("EtcdConsole", ["CConsole", "RuntimeCore"], exclude: ["Page"]),
@@ -232,15 +240,16 @@ folder(
                 "EtcdHTTPServer",
                 "EtcdMembership",
                 "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine",
-                "EtcdV2Store", "JSON", "Protobuf", "Raft", "RuntimeCore", "RuntimePosix", logging,
+                "EtcdUsage", "EtcdV2Store", "JSON", "Protobuf", "Raft", "RuntimeCore",
+                "RuntimePosix", logging,
             ] + nio),
         module(
             "EtcdPeerServices",
             [
                 "EtcdBackend", "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdGRPC", "EtcdHTTP",
-                "EtcdHTTPClient", "EtcdLease", "EtcdMVCC", "EtcdMembership",
+                "EtcdHTTPClient", "EtcdHTTPServer", "EtcdLease", "EtcdMVCC", "EtcdMembership",
                 "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine",
-                "EtcdTLS", "EtcdTransport", "Raft", "RuntimeCore", "RuntimePosix",
+                "EtcdTLS", "EtcdTransport", "EtcdUsage", "Raft", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
         module(
             "EtcdProxy",
@@ -321,7 +330,8 @@ folder(
             "EtcdDiagnosis",
             [
                 "CommandLineParser", "EtcdBackend", "EtcdClient", "EtcdConfig", "EtcdDataDirectory",
-                "EtcdHTTPClient", "EtcdMVCC", "EtcdNet", "EtcdProto", "EtcdReplica",
+                "EtcdHTTPClient", "EtcdMVCC", "EtcdMembership", "EtcdNet", "EtcdProto",
+                "EtcdReplica",
                 "EtcdStateMachine", "EtcdTLS", "EtcdToolSupport", "EtcdTools", "EtcdWAL", "JSON",
                 "Protobuf", "Raft", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
@@ -361,7 +371,7 @@ folder(
                 "EtcdHTTPServer", "EtcdLogging", "EtcdMVCC", "EtcdMembership", "EtcdNet",
                 "EtcdPeerServices", "EtcdProcessSupport", "EtcdProto", "EtcdProxyCommands",
                 "EtcdReplica", "EtcdRequestDispatch", "EtcdRequests", "EtcdStateMachine", "EtcdTLS",
-                "EtcdToolSupport", "EtcdTransport", "EtcdWAL", "Raft", "RuntimeCore",
+                "EtcdToolSupport", "EtcdTransport", "EtcdUsage", "EtcdWAL", "Raft", "RuntimeCore",
                 "RuntimePosix", logging, signals,
             ] + nio, isSmall: true),
         module(

@@ -29,6 +29,8 @@ package struct AuditRecord: Sendable {
     package var method: String
     /// Whether the request can modify data.
     package var isWrite: Bool
+    /// Whether the request has done nothing but extend a lease or the TTL of a v2 key.
+    package var isRenewal = false
     /// The name of the user; empty if the client did not identify itself.
     package var user: String
     /// Whether `user` is only a name that the client has given, and that has not been verified.

@@ -70,6 +70,7 @@ package final class PendingRecord {
         record.readKeys = []
         record.details = []
         record.isAdmitted = false
+        record.isRenewal = false
     }
 
     /// Begins the record of the next request of a stream.

@@ -115,19 +115,5 @@ package final class RequestLimits: Sendable {
 
 extension NamedKeys {
     /// Whether a key that begins with `prefix` could lie in this range.
-    func touches(_ prefix: Bytes) -> Bool {
-        if rangeEnd.isEmpty { return key.prefix(prefix.count) == prefix }
-        let isToTheEnd = rangeEnd.count == 1 && rangeEnd[0] == 0
-        let endsAfterPrefix = isToTheEnd || rangeEnd > prefix
-        // `key` must not come after all keys with the prefix.
-        return endsAfterPrefix && (key < prefix || key.prefix(prefix.count) == prefix)
-    }
-}
-
-extension String {
-    /// This `ip:port` without its port. The path of a unix socket is returned unchanged.
-    package var withoutPort: String {
-        guard !hasPrefix("/"), let colon = lastIndex(of: ":") else { return self }
-        return String(self[..<colon])
-    }
+    func touches(_ prefix: Bytes) -> Bool { RangeEnd.overlaps(key, end: rangeEnd, prefix: prefix) }
 }

@@ -211,18 +211,17 @@ extension ClusterQueries {
 
     /// Requests a `PeerReport` from all URLs of the question concurrently.
     func survey(_ question: Question) async -> Survey {
-        await withTaskGroup(of: (String, Result<PeerReport, BootstrapError>).self) { group in
-            for url in question.urls { group.addTask { (url, await report(from: url, question)) } }
-            var survey = Survey()
-            for await (url, result) in group {
-                switch result {
-                case .success(let report): survey.reports.append(report)
-                case .failure(let error): survey.failures[url] = error.description
-                }
+        let urls = question.urls.sorted()
+        var survey = Survey()
+        for (url, result) in zip(
+            urls, await concurrently(urls) { await report(from: $0, question) })
+        {
+            switch result {
+            case .success(let report): survey.reports.append(report)
+            case .failure(let error): survey.failures[url] = error.description
             }
-            survey.reports.sort { $0.url < $1.url }
-            return survey
         }
+        return survey
     }
 
     private func report(from url: String, _ question: Question) async

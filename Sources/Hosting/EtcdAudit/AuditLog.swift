@@ -181,7 +181,7 @@ package final class AuditLog: AuditTrail {
     package func note(_ record: AuditRecord) {
         switch events {
         case .all: break
-        case .writes: if !record.isWrite, !record.isDenied { return }
+        case .writes: if !record.isWrite || record.isRenewal, !record.isDenied { return }
         case .denied: if !record.isDenied { return }
         }
         if record.isAnonymous, state.withLock({ $0.summarizeIfOverBudget(record) }) { return }

@@ -99,6 +99,7 @@ private enum Service {
     static let election = "v3electionpb.Election"
     static let health = "grpc.health.v1.Health"
     static let history = "etcdswift.History"
+    static let usage = "etcdswift.Usage"
 }
 
 // MARK: Keys
@@ -373,4 +374,19 @@ extension LeaderRequest: ClientRequest {
 extension RevisionTimes: ClientRequest {
     package typealias Response = RevisionTimes
     package static let method = RemoteMethod.local(Service.history, "Times")
+}
+
+extension UsageRequest: ClientRequest {
+    package typealias Response = UsageReport
+    package static let method = RemoteMethod.local(Service.usage, "Clients")
+}
+
+extension TopRequest: ClientRequest {
+    package typealias Response = UsageReport
+    package static let method = RemoteMethod.local(Service.usage, "Top")
+}
+
+extension LeaseSearch: ClientRequest {
+    package typealias Response = OwnedLeases
+    package static let method = RemoteMethod.local(Service.usage, "Leases")
 }

@@ -9,9 +9,10 @@ enum CommandLineAdvice {
     /// The commands that exist under `etcd-swift ctl`, but not directly under `etcd-swift`. A test
     /// compares them with those of `EtcdCtl`.
     static let clientCommands: Set<String> = [
-        "alarm", "auth", "compaction", "del", "diff", "downgrade", "elect", "endpoint", "export",
+        "alarm", "auth", "clients", "compaction", "del", "diff", "downgrade", "elect", "endpoint",
+        "export",
         "get", "history", "import", "lease", "lock", "make-mirror", "member", "move-leader",
-        "options", "put", "role", "txn", "undo", "user", "watch",
+        "options", "put", "role", "top", "txn", "undo", "user", "watch",
     ]
     /// The commands that only the client for the v2 API has.
     static let v2ClientCommands: Set<String> = [

@@ -136,6 +136,10 @@ package struct RequestHeader: ProtobufMessage {
     package var id: UInt64 = 0
     package var username = ""
     package var authRevision: UInt64 = 0
+    // The `stamp` of a change. etcd ignores these fields.
+    package var time: Int64 = 0
+    package var address = ""
+    package var isExpiry = false
 
     package init() {}
 
@@ -149,5 +153,8 @@ package struct RequestHeader: ProtobufMessage {
         visitor.field(1, "ID", &id)
         visitor.field(2, "username", &username)
         visitor.field(3, "auth_revision", &authRevision)
+        visitor.field(1001, "time", &time)
+        visitor.field(1002, "address", &address)
+        visitor.field(1003, "expired", &isExpiry)
     }
 }

@@ -9,6 +9,8 @@ package struct RevisionTime: ProtobufMessage {
     package var revision: Int64 = 0
     /// Milliseconds since 1970; 0 if it is not known.
     package var time: Int64 = 0
+    /// Who has made the revision; `nil` if that is not known, or hidden from the caller.
+    package var author: Author?
 
     package init() {}
 
@@ -20,6 +22,7 @@ package struct RevisionTime: ProtobufMessage {
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "revision", &revision)
         visitor.field(2, "time", &time)
+        visitor.field(3, "author", &author)
     }
 
     /// The time in the format of RFC 3339; `nil` if it is not known.

@@ -56,8 +56,13 @@ package final class Proposer: Sendable {
         case .failure(let error): return .failure(error)
         case .success(let sender):
             let id = makeID()
-            let data = encode(kind, id, sender)
-            if data.count > settings.maxRequestBytes { return .failure(.requestTooLarge) }
+            let data = encode(kind, id, sender, from: kind.mayChangeKeys ? context.host : nil)
+            // As in etcd, the limit applies to the entry without its stamp.
+            if data.count > settings.maxRequestBytes,
+                encode(kind, id, sender).count > settings.maxRequestBytes
+            {
+                return .failure(.requestTooLarge)
+            }
             if kind.addsAuthData, replica.v3.isMemoryFull {
                 return .failure(.databaseSpaceExceeded)
             }
@@ -131,11 +136,18 @@ package final class Proposer: Sendable {
     }
 
     /// Returns the data of the Raft entry for a v3 request.
+    ///
+    /// - Parameter host: the client's host, for an entry with a stamp.
     func encode(
-        _ kind: InternalRaftRequest.Kind, _ id: RequestID, _ sender: AuthInfo = AuthInfo()
+        _ kind: InternalRaftRequest.Kind, _ id: RequestID, _ sender: AuthInfo = AuthInfo(),
+        from host: String? = nil
     ) -> Bytes {
-        let header = RequestHeader(
+        var header = RequestHeader(
             id: id.rawValue, username: sender.username, authRevision: sender.revision)
+        if let host {
+            header.time = replica.clock.now().wall.unixMilliseconds
+            header.address = host
+        }
         let request = InternalRaftRequest(header: header, kind: kind)
         var data: [UInt8] = []
         request.encode(into: &data)
@@ -194,6 +206,13 @@ package final class Proposer: Sendable {
 }
 
 extension InternalRaftRequest.Kind {
+    fileprivate var mayChangeKeys: Bool {
+        switch self {
+        case .put, .deleteRange, .txn, .leaseRevoke: true
+        default: false
+        }
+    }
+
     /// Whether the request makes the users and roles take more memory. The NOSPACE alarm does not
     /// stop such a request when it is applied.
     fileprivate var addsAuthData: Bool {

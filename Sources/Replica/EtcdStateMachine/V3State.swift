@@ -16,6 +16,7 @@ package final class V3ReadState: Sendable {
     /// replaces its content.
     package let reader: StoreReader
     package let backend: BackendViews
+    package let authors: RevisionAuthors
     package let lessor: Lessor
     package let alarms: Alarms
     package let auth: AuthStore
@@ -42,6 +43,7 @@ package final class V3ReadState: Sendable {
     ) {
         self.reader = reader
         self.backend = backend
+        authors = RevisionAuthors(views: backend)
         self.lessor = lessor
         self.alarms = alarms
         self.auth = auth
@@ -180,7 +182,7 @@ package final class V3State {
         Lessor.buckets + AuthStore.buckets + [
             StoreBuckets.key, StoreBuckets.meta, Alarms.bucket, DatabaseRecords.cluster,
             DatabaseRecords.members,
-            DatabaseRecords.removedMembers, V2KeysRecords.bucket,
+            DatabaseRecords.removedMembers, V2KeysRecords.bucket, RevisionAuthors.bucket,
         ]
     }
 
@@ -222,6 +224,7 @@ package final class V3State {
             memory: StoredMemory(
                 limit: settings.storedBytesMax, of: settings.memory, clients: storeSettings.budget))
         mark = AppliedMark()
+        store.authors = views.authors
         try auth.recover(from: backend)
         try recoverSideState()
         installHook()
@@ -261,6 +264,7 @@ package final class V3State {
         let mark = mark
         let backend = backend
         backend.beforeCommit = { [unowned backend, views] in
+            views.authors.save(to: backend)
             guard mark.index.rawValue > 0 else { return }
             DatabaseRecords.setApplied(mark.index, mark.term, mark.confState, in: backend)
             views.lineageRecord.withLock { $0 }.write(at: mark.index, in: backend)

@@ -3,6 +3,7 @@
 import EtcdClient
 import EtcdNet
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 extension ClusterSurvey {
@@ -71,6 +72,17 @@ extension ClusterSurvey {
             }
         } catch {
             found.gaps.append(gap("leases", error))
+        }
+    }
+
+    /// Asks a member of etcd-swift for the busiest keys and clients of all members.
+    func measureUsage(_ found: inout Measurements) async {
+        guard let member = found.responding.first(where: { $0.metrics != nil && !$0.runsEtcd })
+        else { return }
+        do throws(GRPCStatus) {
+            found.usage = try await client(of: member.endpoint).call(TopRequest(), timeout: timeout)
+        } catch {
+            if error.code != .unimplemented { found.gaps.append(gap("the clients", error)) }
         }
     }
 

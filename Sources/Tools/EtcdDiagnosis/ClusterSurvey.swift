@@ -219,6 +219,7 @@ struct ClusterSurvey: Sendable {
             await measureAccess(&found.members[place])
         }
         found.derivePeerViews()
+        await measureUsage(&found)
         if let server { await measurePrefixes(client(of: server.endpoint), &found) }
         if found.hasAllMembers { await measureHashes(&found) }
     }
@@ -310,25 +311,4 @@ struct ClusterSurvey: Sendable {
         settings.isProbe = true
         return Client(settings, tls: tls, loop: loop)
     }
-}
-
-extension GRPCStatus {
-    /// Whether the user lacks a permission or is not authenticated.
-    var isDenied: Bool {
-        [.permissionDenied, .unauthenticated].contains(code)
-            || ["user name is empty", "auth store is old", "auth: permission denied"].contains(
-                where: message.contains)
-    }
-}
-
-/// Runs `body` for all elements concurrently, and returns the results in the order of the elements.
-func concurrently<Element: Sendable, Result: Sendable>(
-    _ elements: [Element], _ body: @escaping @Sendable (Element) async -> Result
-) async -> [Result] {
-    await withTaskGroup(of: (Int, Result).self) { group in
-        for (place, element) in elements.enumerated() {
-            group.addTask { (place, await body(element)) }
-        }
-        return await group.reduce(into: []) { $0.append($1) }
-    }.sorted { $0.0 < $1.0 }.map(\.1)
 }

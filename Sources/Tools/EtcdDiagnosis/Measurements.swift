@@ -162,6 +162,10 @@ struct Measurements: Sendable {
     var knowsAlarms = false
     var alarms: [AlarmMember] = []
     var leases = Leases()
+    /// The keys and clients that lead in load, watches or leases; `nil` if they are not known.
+    var usage: UsageReport?
+    /// Whether findings must name no key and no client, because every user may read them.
+    var hidesNames = false
     var certificates: [Certificate] = []
     /// One description for each peer port that clients can use, and so bypass authentication.
     var peerPortAccess: [String] = []

@@ -1,7 +1,9 @@
 //  What a running member knows of its cluster, as the input of the rules of `diagnose`.
 
 package import EtcdDataDirectory
+import EtcdMembership
 package import EtcdProto
+import Raft
 import RuntimeCore
 
 /// The measurements behind the findings of the console.
@@ -12,25 +14,21 @@ package struct MemberSurvey: Sendable {
     /// The time between the two readings of the metrics.
     package static let windowSeconds: Int64 = 2
 
-    /// A member of the cluster and its state. `status` is `nil` if the member did not respond, or
-    /// waits at startup.
-    package typealias Condition = (
-        member: ClusterMember, status: StatusResponse?, wait: MemberWait?
-    )
-
-    private let members: [Condition]
+    private let members: [MemberCondition]
     private let localID: UInt64
     private let alarms: [AlarmMember]
     private let hasQuorum: Bool
     private let metrics: (earlier: [UInt8], latest: [UInt8])
     private let certificateFiles: [String]
     private let unixSeconds: Int
+    /// The busiest keys of the local member.
+    package var usage: UsageReport?
 
     /// - Parameters:
     ///   - hasQuorum: whether a linearizable read on the local member has succeeded.
     ///   - metrics: two readings of the local `/metrics`, `windowSeconds` apart.
     package init(
-        members: [Condition], localID: UInt64,
+        members: [MemberCondition], localID: UInt64,
         alarms: [AlarmMember], hasQuorum: Bool, metrics: (earlier: [UInt8], latest: [UInt8]),
         certificateFiles: [String], unixSeconds: Int
     ) {
@@ -53,20 +51,24 @@ package struct MemberSurvey: Sendable {
         found.now = unixSeconds
         found.alarms = alarms
         found.knowsAlarms = true
+        found.usage = usage
+        found.hidesNames = true
         found.certificates = Measurements.Certificate.inFiles(certificateFiles)
-        let own = members.first { $0.member.id == localID }?.status ?? StatusResponse()
+        let own = members.first { $0.member.id.rawValue == localID }?.status ?? StatusResponse()
         found.uncomparedBytes = max(1, own.dbSizeInUse)
-        found.members = members.map { listed, status, wait in
-            var member = Measurements.Member(id: listed.id)
+        found.members = members.map { condition in
+            let listed = condition.member
+            let status = condition.status
+            var member = Measurements.Member(id: listed.id.rawValue)
             member.name = listed.name
             member.isLearner = listed.isLearner
             member.clientURLs = listed.clientURLs
             member.peerURLs = listed.peerURLs
-            member.wait = wait
+            member.wait = condition.wait
             member.failure = "no response at \(listed.peerURLs.joined(separator: ","))"
             member.healthError = status?.errors.joined(separator: "; ") ?? ""
-            member.status = listed.id == localID ? status : status.map { Self.peer($0, own: own) }
-            if listed.id == localID {
+            member.status = member.id == localID ? status : status.map { Self.peer($0, own: own) }
+            if member.id == localID {
                 member.read = hasQuorum ? .succeeded : .failed("no response in time")
                 member.metrics = MemberMetrics(
                     latest: MetricsReading(String(decoding: metrics.latest, as: UTF8.self)),

@@ -10,18 +10,11 @@ struct PrefixSize: Sendable, Hashable {
     let prefix: Bytes
     let bytes: Int
 
-    /// Returns the prefix under which a key is counted: the key up to the first slash after `base`,
-    /// or up to the first digit if there is no such slash. A leading slash is ignored. For example,
-    /// `/registry/pods/x` gives `/registry/`, and `user17` gives `user`.
+    /// Returns the prefix under which a key is counted, one level below `base`.
     static func prefix(of key: Bytes, below base: Bytes = .empty) -> Bytes {
-        let bytes = key.array
-        let start = base.isEmpty && bytes.first == UInt8(ascii: "/") ? 1 : base.count
-        let rest = bytes.dropFirst(start)
-        if let slash = rest.firstIndex(of: UInt8(ascii: "/")) {
-            return Bytes(Array(bytes[...slash]))
+        key.withUnsafeBytes {
+            Bytes(Array($0.prefix(RangeEnd.prefixLength(in: $0, after: base.count))))
         }
-        let letters = rest.prefix { !(0x30...0x39).contains($0) }.count
-        return Bytes(Array(bytes.prefix(start + max(1, letters))))
     }
 
     /// Returns the sizes of the top-level prefixes, the largest first. If one prefix occupies more

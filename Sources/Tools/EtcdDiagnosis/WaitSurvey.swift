@@ -4,6 +4,7 @@ import EtcdClient
 import EtcdConfig
 package import EtcdDataDirectory
 import EtcdHTTPClient
+import EtcdNet
 import EtcdToolSupport
 import NIOCore
 import NIOPosix

@@ -2,6 +2,7 @@
 //  or rolled back. If the command fails, Helm does not apply the change (Kubernetes.md).
 
 package import CommandLineParser
+import EtcdNet
 import EtcdProto
 import EtcdTLS
 import EtcdToolSupport
@@ -214,12 +215,11 @@ private struct HelmHook {
     /// plan for the next removal.
     private func plan(_ change: ReleaseChange) async throws(Objection) -> ShrinkPlan {
         let request = MemberListRequest(linearizable: true)
-        let serving = await withTaskGroup(of: Int?.self) { [member, removed] group in
-            for number in 0..<change.size where !removed.contains(number) {
-                group.addTask { (try? await member.call(request, on: number)).map { _ in number } }
-            }
-            return await group.reduce(into: Set<Int>()) { if let number = $1 { $0.insert(number) } }
+        let numbers = (0..<change.size).filter { !removed.contains($0) }
+        let responded = await concurrently(numbers) { [member] number in
+            (try? await member.call(request, on: number)).map { _ in number }
         }
+        let serving = Set(responded.compactMap(\.self))
         let members = try await member.call(request, on: serving.min() ?? 0).members
         return ShrinkPlan(change: change, members: members, serving: serving)
     }

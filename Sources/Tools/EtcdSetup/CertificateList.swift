@@ -2,6 +2,7 @@
 
 import EtcdClient
 import EtcdHTTPClient
+import EtcdNet
 import EtcdProto
 import EtcdTLS
 import EtcdToolSupport
@@ -16,12 +17,9 @@ enum CertificateList {
         let record = directory.record
         let now = CivilDate(SystemClock().now().wall).unixSeconds
         let options = directory.clientSettings.tls
-        let presented = await withTaskGroup(of: (String, Int?).self) { group in
-            for url in record.endpoints {
-                group.addTask { (url, await presentedEnd(at: url, options)) }
-            }
-            return await group.reduce(into: [String: Int]()) { $0[$1.0] = $1.1 }
-        }
+        let ends = await concurrently(record.endpoints) { await presentedEnd(at: $0, options) }
+        let presented = Dictionary(zip(record.endpoints, ends)) { first, _ in first }
+            .compactMapValues(\.self)
         // A restore brings back the users of its backup.
         var users: [String] = []
         if !record.retiredUsers.isEmpty, !presented.isEmpty {

@@ -1,5 +1,6 @@
 //  An error that ends a command, with a message and an exit code.
 
+package import EtcdNet
 package import RuntimeCore
 import RuntimePosix
 
@@ -43,5 +44,14 @@ package struct ToolError: Error, Sendable, Equatable {
     /// Returns the text of a system error with a lower-case first letter, as Go writes it.
     package static func lowered(_ reason: String) -> String {
         reason.prefix(1).lowercased() + reason.dropFirst()
+    }
+}
+
+extension GRPCStatus {
+    /// Whether the user lacks a permission or is not authenticated.
+    package var isDenied: Bool {
+        [.permissionDenied, .unauthenticated].contains(code)
+            || ["user name is empty", "auth store is old", "auth: permission denied"].contains(
+                where: message.contains)
     }
 }

@@ -6,6 +6,7 @@ import RuntimeCore
 
 extension AuditRecord {
     mutating func describe(_ request: some ProtobufMessage) {
+        isRenewal = request is LeaseKeepAliveRequest
         if let txn = request as? TxnRequest { return setKeys(of: txn, nil) }
         keys = NamedKeys.all(in: request)
         switch request {
@@ -35,6 +36,7 @@ extension AuditRecord {
             set("deleted", "\(delete.deleted)")
             setRevision(delete.header)
         case let grant as LeaseGrantResponse: setLease(grant.id)
+        case let renewal as LeaseKeepAliveResponse where renewal.ttl <= 0: isRenewal = false
         case let revoke as LeaseRevokeResponse: setRevision(revoke.header)
         case let add as MemberAddResponse: setMember(add.member?.id ?? 0)
         default: break
@@ -154,7 +156,7 @@ extension AuditRecord {
 
     /// Records a lease ID in hexadecimal, as `etcdctl` prints it.
     private mutating func setLease(_ id: Int64) {
-        if id != 0 { set("lease", String(id, radix: 16)) }
+        if id != 0 { set("lease", LeaseText.text(id)) }
     }
 
     private mutating func setMember(_ id: UInt64) {

@@ -26,13 +26,15 @@ package final class CallMetadata: Sendable {
     /// The caller is `diagnose` or the console. They try calls to learn whether these are
     /// permitted, so a rejection does not mean that a client is locked out.
     package let isProbe: Bool
+    /// Set only for calls of the gateway.
+    package let userAgent: String?
     package let connection: ConnectionInfo
 
     package init(
         token: String? = nil, requiresLeader: Bool = false, timeoutMilliseconds: UInt64? = nil,
         isFromGateway: Bool = false, clientAPIVersion: String? = nil,
         hasValidAPIVersion: Bool = true, traceparent: String? = nil, excerptBytes: Int? = nil,
-        isProbe: Bool = false, connection: ConnectionInfo
+        isProbe: Bool = false, userAgent: String? = nil, connection: ConnectionInfo
     ) {
         self.token = token
         self.requiresLeader = requiresLeader
@@ -43,12 +45,15 @@ package final class CallMetadata: Sendable {
         self.traceparent = traceparent
         self.excerptBytes = excerptBytes
         self.isProbe = isProbe
+        self.userAgent = userAgent
         self.connection = connection
     }
 
     /// The caller's credentials, for the request handler.
     package var context: CallContext {
-        CallContext(token: token, commonName: isFromGateway ? nil : connection.commonName)
+        CallContext(
+            token: token, commonName: isFromGateway ? nil : connection.commonName,
+            host: connection.host)
     }
 
     /// Removes the scheme that web clients put before the token.

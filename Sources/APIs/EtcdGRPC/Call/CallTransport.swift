@@ -2,6 +2,7 @@
 
 package import EtcdNet
 package import EtcdProto
+package import EtcdUsage
 package import RuntimeCore
 
 /// Sends the responses of one call to its client. Confined to its event loop.
@@ -14,6 +15,10 @@ package protocol CallTransport: AnyObject {
     var isWritable: Bool { get }
     /// Notified of the end and of writability. Retained until the call has ended.
     var client: (any CallTransportDelegate)? { get set }
+    /// Where the call is counted; `nil`, the default, if it is not.
+    var account: ClientAccount? { get }
+    /// The size of the responses so far, as protobuf; 0 by default.
+    var sentBytes: Int { get }
 
     /// Throws if the message is too long. It is not sent then, and the call continues.
     func send<Message: ProtobufMessage>(_ message: Message) throws(GRPCStatus)
@@ -39,6 +44,8 @@ package protocol CallTransport: AnyObject {
 }
 
 extension CallTransport {
+    package var account: ClientAccount? { nil }
+    package var sentBytes: Int { 0 }
     package func noteMalformedRequest() {}
     package func beginWaiting() {}
 }

@@ -4,6 +4,7 @@
 import EtcdNet
 package import EtcdProto
 import EtcdRequestDispatch
+import NIOCore
 import Protobuf
 import RuntimeCore
 
@@ -128,7 +129,11 @@ package struct MethodDescriptor: Sendable {
                 let call: ServerCall<Response> = try incoming.makeCall()
                 call.log(request)
                 incoming.trace?.request = request
-                if kind == .unary { call.request = (payload, Request.self) }
+                if kind == .unary {
+                    call.request = (payload, Request.self)
+                } else {
+                    call.countUsage(requestBytes: payload.byteCount, at: call.start)
+                }
                 let bytes = Limits.executionCopies * payload.byteCount
                 guard bytes > MemoryBudget.smallBytes else {
                     return serve(request, call, gate, decision)
@@ -150,9 +155,10 @@ extension MethodDescriptor {
 
     /// The names of the methods that change nothing.
     package static let reads: Set<String> = [
-        "AuthStatus", "Check", "Hash", "HashKV", "Leader", "LeaseLeases", "LeaseTimeToLive",
+        "AuthStatus", "Check", "Clients", "Hash", "HashKV", "Leader", "LeaseLeases",
+        "LeaseTimeToLive", "Leases",
         "MemberList", "Observe", "Range", "RangeStream", "RoleGet", "RoleList", "Snapshot",
-        "Status", "Times", "UserGet", "UserList", "Watch",
+        "Status", "Times", "Top", "UserGet", "UserList", "Watch",
     ]
 }
 
@@ -214,6 +220,7 @@ private final class DecodedRequestStream<Request: ProtobufMessage, Response: Pro
             counters.messageReceived()
             messages += 1
             call.log(request)
+            call.countUsage(requestBytes: payload.byteCount, at: .now())
             serve(request)
         } catch {
             counters.messageUnreadable()

@@ -13,6 +13,8 @@ package final class MethodRegistry: Sendable {
     /// Collects the spans of calls; `nil` unless distributed tracing is enabled.
     let tracer: Tracer?
     let supervision: AuditInterceptor?
+    /// `nil` if clients are not counted.
+    let accounts: CallAccounts?
     /// The release of etcd that the member emulates.
     let serverVersion: SemanticVersion
 
@@ -28,8 +30,10 @@ package final class MethodRegistry: Sendable {
         dispatchers: ReplyDispatchers,
         measuresDurations: Bool = false, supervision: AuditInterceptor? = nil,
         slowCalls: SlowCallLog? = nil, messages: MessageLog? = nil,
-        background: (any BackgroundPool)? = nil, tracer: Tracer? = nil
+        background: (any BackgroundPool)? = nil, tracer: Tracer? = nil,
+        accounts: CallAccounts? = nil
     ) {
+        self.accounts = accounts
         self.tracer = tracer
         self.supervision = supervision
         let interceptor = CallInterceptor(

@@ -71,7 +71,11 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
         let isDenied =
             [.permissionDenied, .unauthenticated, .resourceExhausted].contains(status.code)
             || status.code != .ok && PendingAudit.denials.contains(status.message)
-        if status.code == .ok { pending.record.isUserClaimed = false }
+        if status.code == .ok {
+            pending.record.isUserClaimed = false
+        } else {
+            pending.record.isRenewal = false
+        }
         if status.code == .permissionDenied, let txn {
             pending.record.listFirst(denied: deniedOperations(txn))
         }

@@ -109,6 +109,8 @@ package struct PermissionGate: Sendable {
         let requirement: Requirement
         switch request {
         case is SnapshotRequest: requirement = .database
+        case is UsageRequest, is TopRequest:
+            return Decision(error: handler.access.denial(.clients, context), isLocal: true)
         case is MemberAddRequest, is MemberUpdateRequest: requirement = .peerURL
         // A v3 root could enable v3 authentication, and then save a snapshot.
         case is AuthEnableRequest where !handler.access.areV3RootsV2Roots: requirement = .database
@@ -159,8 +161,10 @@ package struct PermissionGate: Sendable {
         case let add as MemberAddRequest where !ClusterService.areValid(add.peerURLs):
             return Decision()
         case is StatusRequest, is MemberListRequest, is LeaseTimeToLiveRequest,
-            is LeaseLeasesRequest, is RevisionTimes:
+            is LeaseLeasesRequest, is RevisionTimes, is LeaseSearch:
             return Decision(error: handler.access.denial(.user, context), isLocal: true)
+        case is UsageRequest, is TopRequest:
+            return Decision(error: handler.access.denial(.clients, context), isLocal: true)
         case is LeaseGrantRequest:
             return Decision(error: handler.access.denial(.user, context))
         case let alarm as AlarmRequest where alarm.action == .get:

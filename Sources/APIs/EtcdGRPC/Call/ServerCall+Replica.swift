@@ -7,6 +7,7 @@ import EtcdReplica
 import EtcdRequestDispatch
 package import EtcdRequests
 package import EtcdStateMachine
+import EtcdUsage
 import NIOCore
 
 /// A reply that a call waits for.
@@ -107,7 +108,12 @@ extension ServerCall {
             return body()
         }
         pendingRead = ReadAfterBarrier(
-            barrier: dispatcher.awaitBarrier(self, of: handler), body: body,
+            barrier: dispatcher.awaitBarrier(self, of: handler),
+            body: {
+                // The client's token may have become valid only now.
+                self.transport.account?.identify { handler.access.userName(self.context) }
+                body()
+            },
             onFailure: { error in
                 if error == .leaderChanged {
                     self.catchUp(on: handler, isLocal: isLocal, then: body)

@@ -7,6 +7,14 @@ import EtcdStateMachine
 import RuntimeCore
 
 extension ServerCall {
+    /// Calls `body` as soon as this member can tell whether the caller's token is a v2 root's.
+    func verifyV2Token(on handler: RequestHandler, then body: @escaping () -> Void) {
+        guard handler.access.denial(.clients, context) != nil,
+            let login = handler.access.v2Login(context)
+        else { return body() }
+        verifyV2Root(login, on: handler) { _ in body() }
+    }
+
     /// Passes a token to `then` if `login` has the password of a v2 user with the role root, and
     /// otherwise `nil`.
     func verifyV2Root(

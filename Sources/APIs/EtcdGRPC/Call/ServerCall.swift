@@ -34,7 +34,12 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     let audit: PendingAudit?
     /// The trace of the call; `nil` unless it is traced.
     let trace: CallTrace?
-    private let start = NIODeadline.now()
+    let start = NIODeadline.now()
+    /// The keys for which the call counts; `nil` until a service sets them.
+    var usedKeys: UsedKeys?
+    var writesUsedKeys = false
+    /// The size of the responses that have been counted.
+    var countedBytes = 0
     /// The request of a unary call, for the log messages about slow and denied calls. It stays
     /// encoded, because few calls are logged.
     var request: (payload: RequestPayload, type: any ProtobufMessage.Type)?
@@ -86,15 +91,18 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     /// Sends the response of a unary call and ends it.
     package func respond(_ message: Response) {
         noteDuration(succeeded: true, message)
-        send(message)
+        send(message, isCounted: false)
         finish()
     }
 
     /// Sends a message. One that is too long ends the call as `interrupt` does.
-    package func send(_ message: Response) {
+    ///
+    /// - Parameter isCounted: false if the caller counts the usage later.
+    package func send(_ message: Response, isCounted: Bool = true) {
         audit?.describe(response: message)
         endpoint.interceptor.messages?.sent(message, of: endpoint.method, to: remoteAddress)
         send { () throws(GRPCStatus) in try transport.send(message) }
+        if isCounted { countUsage(at: .now()) }
     }
 
     /// Sends a response that is encoded in parts: `write` appends exactly `size` bytes of protobuf.
@@ -285,6 +293,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         if isFinished { return false }
         isFinished = true
         invitesRetry = status.code == .unavailable
+        countUsage(requestBytes: request?.payload.byteCount, at: request == nil ? .now() : start)
         endpoint.counters.callEnded(status.code, startedAt: start)
         if status.code != .ok { logIfDenied(status) }
         audit?.note(status)

@@ -5,6 +5,7 @@ import EtcdHTTPServer
 import EtcdNet
 import EtcdProto
 import EtcdRequestDispatch
+import EtcdUsage
 import RuntimeCore
 
 /// Collects the request of a call and sends its response. Lives until the call has ended; confined
@@ -18,6 +19,8 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
     private let dispatcher: ReplyDispatcher
     private var traffic: ClientTraffic { endpoint.interceptor.traffic }
     var client: (any CallTransportDelegate)?
+    var account: ClientAccount?
+    private(set) var sentBytes = 0
     /// Whether the longest accepted message is shorter than the settings say, for lack of memory.
     var isLimitedByMemory = false
 
@@ -167,6 +170,7 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
         guard let stream, stream.isOpen else { return }
         try GRPCStatus.check(responseBytes: size)
         stream.send(size: size, write)
+        sentBytes += size
         traffic.messageSent(bytes: size)
     }
 
@@ -182,6 +186,7 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
         let parts = ResponseParts(writer)
         // Pages of the database may have to be read from the disk.
         stream?.send(size: size, parts, on: parts.isInPlace ? endpoint.interceptor.background : nil)
+        sentBytes += size
         traffic.messageSent(bytes: size)
     }
 

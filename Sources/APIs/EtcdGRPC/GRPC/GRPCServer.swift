@@ -4,6 +4,7 @@
 package import EtcdHTTPServer
 import EtcdNet
 package import EtcdRequestDispatch
+import EtcdUsage
 import Glibc
 import RuntimeCore
 
@@ -47,6 +48,9 @@ package final class GRPCServer: GRPCServerHandler {
                 stream: stream, endpoint: endpoint, encoding: encoding, metadata: metadata,
                 dispatcher: dispatchers.dispatcher(of: stream.eventLoop))
             call.isLimitedByMemory = memoryBytesMax < settings.messageBytesMax
+            call.account = table.accounts?.account(metadata, api: .grpc, on: stream.eventLoop) {
+                fields.text(of: "user-agent")
+            }
             stream.receiver = call
             call.begin()
         } catch {

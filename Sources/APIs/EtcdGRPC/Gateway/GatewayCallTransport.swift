@@ -4,6 +4,7 @@ import EtcdHTTPServer
 import EtcdNet
 import EtcdProto
 import EtcdRequestDispatch
+import EtcdUsage
 import NIOCore
 import Protobuf
 import RuntimeCore
@@ -31,6 +32,8 @@ final class GatewayCallTransport: CallTransport {
     /// error has the format of a unary call's error.
     var reachesService = true
     var client: (any CallTransportDelegate)?
+    let account: ClientAccount?
+    private(set) var sentBytes = 0
     /// The requests of the call, if they arrive as a stream. Retained until the call has ended.
     var requests: GatewayRequests?
     /// Called once when the call has ended.
@@ -38,8 +41,11 @@ final class GatewayCallTransport: CallTransport {
 
     init(
         responder: any HTTPResponder, isStreaming: Bool, responses: GatewayResponse,
-        metadata: CallMetadata, background: (any BackgroundPool)?
+        metadata: CallMetadata, background: (any BackgroundPool)?, accounts: CallAccounts?
     ) {
+        account = accounts?.account(
+            metadata, api: metadata.isProbe ? .console : .gateway, on: responder.eventLoop
+        ) { metadata.userAgent }
         memory = metadata.connection.memory
         successHeaders =
             metadata.excerptBytes == nil
@@ -73,6 +79,7 @@ final class GatewayCallTransport: CallTransport {
         if memory.isLongResponse(bytes: size) {
             return try sendInParts(size: size) { $0.write(message) }
         }
+        sentBytes += size
         var json = isStreaming ? Array("{\"result\":".utf8) : []
         message.writeJSON(into: &json)
         if isStreaming {
@@ -92,6 +99,7 @@ final class GatewayCallTransport: CallTransport {
         try GRPCStatus.check(responseBytes: size)
         start()
         guard isOpen, let loop = responder?.eventLoop else { return }
+        sentBytes += size
         var writer = ResponseWriter(.json)
         if isStreaming { writer.write(json: "{\"result\":") }
         write(&writer)

@@ -23,6 +23,7 @@ package final class GatewayHandler: HTTPHandler {
     private let bodyBytesMax: Int
     private let callLimit: GatewayCallLimit
     private let responses: GatewayResponse
+    private let accounts: CallAccounts?
 
     package init(
         table: MethodRegistry, dispatchers: ReplyDispatchers, maxRequestBytes: Int,
@@ -35,6 +36,7 @@ package final class GatewayHandler: HTTPHandler {
             endpoints[GatewayHandler.name(path) ?? path] = endpoint
         }
         self.endpoints = endpoints
+        accounts = table.accounts
         self.dispatchers = dispatchers
         let message = GRPCServer.Settings(maxRequestBytes: maxRequestBytes).messageBytesMax
         bodyBytesMax = GatewayHandler.jsonFactor * message
@@ -87,7 +89,7 @@ package final class GatewayHandler: HTTPHandler {
         let kind = endpoint.method.kind
         let call = GatewayCallTransport(
             responder: responder, isStreaming: kind != .unary, responses: responses,
-            metadata: metadata, background: endpoint.interceptor.background)
+            metadata: metadata, background: endpoint.interceptor.background, accounts: accounts)
         let requests = GatewayRequests(
             call: call, eventLoop: responder.eventLoop, messageBytesMax: bodyBytesMax)
         call.requests = requests
@@ -186,7 +188,7 @@ package final class GatewayHandler: HTTPHandler {
             let call = GatewayCallTransport(
                 responder: responder, isStreaming: endpoint.method.kind != .unary,
                 responses: responses, metadata: metadata,
-                background: endpoint.interceptor.background)
+                background: endpoint.interceptor.background, accounts: accounts)
             let dispatcher = dispatchers.dispatcher(of: responder.eventLoop)
             callLimit.admit(call, on: responder.eventLoop) {
                 endpoint.serve(.json(request), on: call, metadata: metadata, dispatcher: dispatcher)

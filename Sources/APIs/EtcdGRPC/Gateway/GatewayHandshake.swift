@@ -16,7 +16,7 @@ enum GatewayHandshake {
     }
 
     /// Returns the HTTP request that the gateway serves for the socket. It contains only the token
-    /// of the handshake; the client's own Authorization field is ignored.
+    /// and the user agent of the handshake; the client's own Authorization field is ignored.
     static func innerRequest(of head: HTTPRequestHead) -> HTTPRequestHead {
         var inner = head
         inner.method = "POST"
@@ -24,6 +24,9 @@ enum GatewayHandshake {
         inner.headers = HTTPHeaders()
         if let authorization = authorization(head.headers) {
             inner.headers.add(name: "Authorization", value: authorization)
+        }
+        if let agent = head.headers.first(name: "user-agent") {
+            inner.headers.add(name: "User-Agent", value: agent)
         }
         return inner
     }

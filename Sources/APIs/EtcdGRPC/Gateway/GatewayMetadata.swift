@@ -34,7 +34,8 @@ extension CallMetadata {
             token: (plainToken ?? authorization).map(CallMetadata.withoutScheme),
             requiresLeader: requiresLeader, timeoutMilliseconds: timeout, isFromGateway: true,
             clientAPIVersion: clientAPIVersion, traceparent: traceparent,
-            excerptBytes: head.excerptBytes, isProbe: isProbe, connection: head.connection)
+            excerptBytes: head.excerptBytes, isProbe: isProbe,
+            userAgent: head.headers.first(name: "user-agent"), connection: head.connection)
     }
 }
 

@@ -1,5 +1,6 @@
-//  The History service, which etcd does not have: the times of revisions.
+//  The History service, which etcd does not have: the times and the authors of revisions.
 
+import EtcdMVCC
 import EtcdMembership
 import EtcdNet
 import EtcdProto
@@ -9,34 +10,36 @@ import EtcdStateMachine
 import NIOCore
 import RuntimeCore
 
-package enum HistoryService {
+package struct HistoryService: Sendable {
+    /// How long after its stamp a member has normally applied a revision.
+    private static let applyMilliseconds: Int64 = 1_000
+
+    private let handler: RequestHandler
+    /// The member's own observations, for the revisions without a stamp.
+    private let timeline: Timeline
+
     /// Returns the service's methods. `PermissionGate` admits every authenticated user to them,
     /// because every other response tells a user the newest revision anyway.
     package static func methods(_ handler: RequestHandler, _ timeline: Timeline)
         -> [MethodDescriptor]
     {
-        [
-            .unary("etcdswift.History", "Times", gateway: "/v3/history/times") {
-                (request: RevisionTimes, call: ServerCall<RevisionTimes>) in
-                guard request.entries.isEmpty else {
-                    return serve(request, call, timeline, now: handler.clock.now().wall)
-                }
-                var response = RevisionTimes()
-                response.history = handler.v3.lineageID.text
-                call.respond(response)
-            }
+        let service = HistoryService(handler: handler, timeline: timeline)
+        return [
+            .unary("etcdswift.History", "Times", gateway: "/v3/history/times", body: service.times)
         ]
     }
 
-    private static func serve(
-        _ request: RevisionTimes, _ call: ServerCall<RevisionTimes>, _ timeline: Timeline,
-        now wall: WallTime
-    ) {
+    @Sendable private func times(_ request: RevisionTimes, _ call: ServerCall<RevisionTimes>) {
+        guard !request.entries.isEmpty else {
+            var response = RevisionTimes()
+            response.history = handler.v3.lineageID.text
+            return call.respond(response)
+        }
         guard request.entries.count <= RevisionTimes.entriesMax else {
             return call.fail(
                 GRPCStatus(.invalidArgument, "more than \(RevisionTimes.entriesMax) entries"))
         }
-        let now = RevisionTime(revision: 0, time: max(1, wall.unixNanoseconds / 1_000_000))
+        let now = RevisionTime(revision: 0, time: max(1, handler.clock.now().wall.unixMilliseconds))
         let entries = request.entries.map { entry -> RevisionTime in
             if entry.revision > 0 { return RevisionTime(revision: entry.revision, time: 0) }
             return RevisionTime(
@@ -46,31 +49,92 @@ package enum HistoryService {
             let text = "the time is in the future: this member's clock shows \(now.timeText ?? "")"
             return call.fail(GRPCStatus(.outOfRange, text))
         }
-        let latest = timeline.latest ?? RevisionTime()
-        guard entries.contains(where: { $0.revision > latest.revision || $0.time > latest.time })
-        else { return respond(entries, call, timeline) }
-        // The timeline does not have the newest revisions yet; waits until it is updated.
-        call.eventLoop.assumeIsolated().scheduleTask(
-            in: .milliseconds(2 * Timeline.intervalMilliseconds)
-        ) { if call.isOpen { respond(entries, call, timeline) } }
+        func proceed() { call.verifyV2Token(on: handler) { awaitTimeline(entries, call) } }
+        // The client may have read its revisions from another member.
+        let current = handler.v3.reader.currentRevision
+        guard entries.contains(where: { $0.revision > current }) else { return proceed() }
+        call.catchUp(on: handler, isLocal: true, then: proceed)
     }
 
-    private static func respond(
-        _ entries: [RevisionTime], _ call: ServerCall<RevisionTimes>, _ timeline: Timeline
-    ) {
-        var response = RevisionTimes()
-        for var entry in entries {
-            if entry.revision > 0 {
-                entry.time = timeline.time(of: entry.revision) ?? 0
-            } else {
-                do throws(Timeline.Unknown) {
-                    entry.revision = try timeline.revision(at: entry.time)
-                } catch {
-                    return call.fail(GRPCStatus(.outOfRange, error.reason))
-                }
+    /// Responds as soon as the timeline has the revisions and times for which it is needed.
+    private func awaitTimeline(_ entries: [RevisionTime], _ call: ServerCall<RevisionTimes>) {
+        let latest = timeline.latest ?? RevisionTime()
+        var stamps = handler.v3.authors.reader
+        let newest = entries.map(\.revision).max() ?? 0
+        guard
+            entries.contains(where: { $0.time > latest.time })
+                || newest > latest.revision && stamps.stamp(of: newest) == nil
+        else { return respond(entries, call) }
+        call.eventLoop.assumeIsolated().scheduleTask(
+            in: .milliseconds(2 * Timeline.intervalMilliseconds)
+        ) { if call.isOpen { respond(entries, call) } }
+    }
+
+    private func respond(_ entries: [RevisionTime], _ call: ServerCall<RevisionTimes>) {
+        call.readInBackground(on: handler.reads.longReads) { context in
+            Result { () throws(Timeline.Unknown) in try complete(entries, context) }
+        } then: { result in
+            switch result {
+            case .success(let entries): call.respond(RevisionTimes(entries: entries))
+            case .failure(let error): call.fail(GRPCStatus(.outOfRange, error.reason))
             }
-            response.entries.append(entry)
         }
-        call.respond(response)
+    }
+
+    private func complete(_ entries: [RevisionTime], _ context: CallContext)
+        throws(Timeline.Unknown) -> [RevisionTime]
+    {
+        var stamps = handler.v3.authors.reader
+        let seesAll = handler.access.denial(.clients, context) == nil
+        // A revision may have a million keys, so each is searched only once.
+        var isReadable: [Int64: Bool] = [:]
+        var entries = entries
+        for (place, entry) in entries.enumerated() {
+            guard entry.revision > 0 else {
+                entries[place].revision = try revision(at: entry.time, &stamps)
+                continue
+            }
+            let stamp = stamps.stamp(of: entry.revision)
+            entries[place].time = stamp?.time ?? timeline.time(of: entry.revision) ?? 0
+            guard var author = stamp?.author else { continue }
+            if !seesAll {
+                author.address = ""
+                let mayRead = isReadable[entry.revision] ?? mayRead(entry.revision, context)
+                isReadable[entry.revision] = mayRead
+                if !mayRead { continue }
+            }
+            if author != Author() { entries[place].author = author }
+        }
+        return entries
+    }
+
+    private func mayRead(_ revision: Int64, _ context: CallContext) -> Bool {
+        handler.v3.reader.hasKey(at: revision) { key in
+            handler.access.denial(.watch(key: key, end: .empty), context) == nil
+        }
+    }
+
+    /// Returns the revision that was the newest one at `time`. The stamps decide, but only within
+    /// what this member has observed, because they come from the clocks of all members.
+    private func revision(at time: Int64, _ stamps: inout RevisionAuthors.Reader)
+        throws(Timeline.Unknown) -> Int64
+    {
+        let latest = timeline.latest ?? RevisionTime()
+        do throws(Timeline.Unknown) {
+            let seen = try timeline.revision(at: time)
+            let later = try? timeline.revision(at: min(latest.time, time + Self.applyMilliseconds))
+            let found = stamps.lastRevision(at: time, in: seen...max(seen, later ?? seen))
+            return stamps.stamp(of: found) == nil ? seen : found
+        } catch {
+            let reader = handler.v3.reader
+            let current = reader.currentRevision
+            let oldest = min(current, max(1, reader.compactRevision))
+            let found = stamps.lastRevision(at: time, in: oldest...current)
+            // A member that is cut off lacks the revisions after its newest one.
+            guard let stamp = stamps.stamp(of: found), stamp.time <= time,
+                found < current || latest.time >= time
+            else { throw error }
+            return found
+        }
     }
 }

@@ -5,6 +5,8 @@ import EtcdNet
 import EtcdProto
 import EtcdRequests
 import EtcdStateMachine
+import EtcdUsage
+import RuntimeCore
 
 extension KVService {
     @Sendable func rangeStream(_ request: RangeRequest, _ call: ServerCall<RangeStreamResponse>) {
@@ -16,6 +18,10 @@ extension KVService {
         guard !request.hasRevisionFilters else {
             return call.fail(
                 GRPCStatus(.unimplemented, "RangeStream does not support revision filters"))
+        }
+        call.usedKeys = UsedKeys(request.key, rangeEnd: request.rangeEnd)
+        if let keys = call.usedKeys {
+            call.transport.account?.count(Use(bytes: request.key.count), of: keys, at: call.start)
         }
         call.waitToRead(
             on: handler, handler.kv.range(request),
@@ -54,7 +60,7 @@ private final class RangeStream {
             isReading = true
             let handler = service.handler
             let chunks = chunks
-            service.readInBackground(call, on: executor) { context in
+            call.readInBackground(on: executor) { context in
                 var chunks = chunks
                 let chunk = chunks.next(from: handler, context: context)
                 return (chunks, chunk)

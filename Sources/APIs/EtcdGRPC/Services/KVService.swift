@@ -9,7 +9,6 @@ package import EtcdRequests
 import EtcdStateMachine
 import NIOCore
 import RuntimeCore
-import Synchronization
 
 /// The KV service. It is a class, because every pending call refers to it.
 package final class KVService: Sendable {
@@ -41,6 +40,8 @@ package final class KVService: Sendable {
     // MARK: writes
 
     @Sendable private func put(_ request: PutRequest, _ call: ServerCall<PutResponse>) {
+        call.usedKeys = UsedKeys(request.key)
+        call.writesUsedKeys = true
         if request.ignoreValue, call.reservation == nil {
             let bytes = Limits.executionCopies * (request.key.count + rewrittenBytes(of: request))
             return call.withMemory(min(max(1, bytes), call.memory.budget.limit), .execution) {
@@ -56,6 +57,8 @@ package final class KVService: Sendable {
     @Sendable private func deleteRange(
         _ request: DeleteRangeRequest, _ call: ServerCall<DeleteRangeResponse>
     ) {
+        call.usedKeys = UsedKeys(request.key, rangeEnd: request.rangeEnd)
+        call.writesUsedKeys = true
         let expected = expectedBytes(of: request)
         if call.mustReserve(expected: expected) {
             return call.withMemory(expected: expected) { self.deleteRange(request, call) }
@@ -80,6 +83,7 @@ package final class KVService: Sendable {
     // MARK: reads
 
     @Sendable private func range(_ request: RangeRequest, _ call: ServerCall<RangeResponse>) {
+        call.usedKeys = UsedKeys(request.key, rangeEnd: request.rangeEnd)
         let start = handler.kv.range(request)
         // This path avoids allocating a closure with a copy of the request.
         if case .success(.now) = start, call.trace == nil { return readRange(request, call) }
@@ -94,7 +98,7 @@ package final class KVService: Sendable {
         if call.mustReserve(expected: expected) {
             return call.withMemory(expected: expected) { self.readRange(request, call) }
         }
-        readInBackground(call, on: executor) {
+        call.readInBackground(on: executor) {
             self.handler.kv.readRange(request, context: $0)
         } then: {
             self.finish(request, call, $0)
@@ -136,6 +140,7 @@ package final class KVService: Sendable {
                 of: handler, timeoutMilliseconds: handler.requestTimeoutMilliseconds
             ) { reply in
                 if case .v3(.success(.txn(let response))) = reply {
+                    call.countOperations(of: request, response)
                     call.respond(response)
                 } else {
                     call.fail(.unknownMethod)
@@ -153,13 +158,13 @@ package final class KVService: Sendable {
     private func readTxn(_ request: TxnRequest, _ call: ServerCall<TxnResponse>) {
         if let length = call.metadata.excerptBytes {
             // The response is short, but the values may be large.
-            readInBackground(call, on: handler.reads.longReads) { context in
+            call.readInBackground(on: handler.reads.longReads) { context in
                 self.handler.kv.readTxn(request, context: context).map { $0.excerpt(length) }
             } then: {
                 self.finish(request, call, $0)
             }
         } else if let executor = executor(keysVisited(by: request)) {
-            readInBackground(call, on: executor) {
+            call.readInBackground(on: executor) {
                 self.handler.kv.readTxn(request, context: $0)
             } then: {
                 self.finish(request, call, $0)
@@ -176,6 +181,7 @@ package final class KVService: Sendable {
         if case .success(let response) = result, !call.hasRoom(forResponse: response.memoryBytes) {
             return call.readAgain(after: response) { self.readTxn(request, call) }
         }
+        if case .success(let response) = result { call.countOperations(of: request, response) }
         call.finish(result)
     }
 
@@ -204,26 +210,6 @@ package final class KVService: Sendable {
         }
         return keys
     }
-
-    /// Reads in the background, and passes the result to `body` on the event loop unless the call
-    /// has ended by then.
-    func readInBackground<Response, Outcome: Sendable>(
-        _ call: ServerCall<Response>, on executor: BoundedExecutor,
-        _ read: @escaping @Sendable (CallContext) -> Outcome,
-        then body: @escaping (Outcome) -> Void
-    ) {
-        let loop = call.eventLoop
-        let bound = NIOLoopBound(body, eventLoop: loop)
-        let context = call.context
-        let cancellation = CancellationFlag()
-        call.onClose = { cancellation.set() }
-        let isTaken = executor.submit(for: call.metadata.connection.remoteAddress) {
-            // The client may have disconnected while the read was queued.
-            let outcome = cancellation.isSet ? nil : read(context)
-            loop.execute { if let outcome, !cancellation.isSet { bound.value(outcome) } }
-        }
-        if !isTaken { call.fail(.tooManyRequests) }
-    }
 }
 
 extension TxnResponse {
@@ -241,15 +227,6 @@ extension TxnResponse {
         }
         return result
     }
-}
-
-/// Tells a background thread that the client no longer waits for its result.
-private final class CancellationFlag: Sendable {
-    private let hasEnded = Atomic<Bool>(false)
-
-    var isSet: Bool { hasEnded.load(ordering: .sequentiallyConsistent) }
-
-    func set() { hasEnded.store(true, ordering: .sequentiallyConsistent) }
 }
 
 extension ServerCall {

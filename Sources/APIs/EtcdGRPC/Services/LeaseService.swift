@@ -7,6 +7,7 @@ import EtcdReplica
 package import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
+import EtcdUsage
 import NIOCore
 import RuntimeCore
 
@@ -49,6 +50,7 @@ package struct LeaseService: Sendable {
                 guard case .v3(.success(.leaseGrant(let response))) = reply else {
                     return call.fail(.unknownMethod)
                 }
+                call.transport.account?.renewed(lease: response.id, isGrant: true, at: began)
                 let patience = TimeAmount.milliseconds(Int64(handler.settings.electionMilliseconds))
                 if call.eventLoop.now - began < patience { return call.respond(response) }
                 renew(response, before: call, began: began)
@@ -239,15 +241,21 @@ private final class KeepAliveStream: RequestStreamHandler {
     private func respond(_ outcome: LeaseQuery.Outcome, _ id: Int64, _ header: ResponseHeader) {
         var response = LeaseKeepAliveResponse(header: header, id: id, ttl: 0)
         switch outcome {
-        case .success(let lease): response.ttl = lease.ttl
+        case .success(let lease):
+            response.ttl = lease.ttl
+            call.transport.account?.renewed(lease: id, at: call.eventLoop.now)
         case .failure(.leaseNotFound): break
         case .failure(let error):
             closed()
             return call.fail(error)
         }
         // The open audit record is that of the last request.
-        if renewals.isEmpty, !isChecking { call.audit?.note(.ok) }
-        call.send(response)
+        if renewals.isEmpty, !isChecking {
+            call.audit?.describe(response: response)
+            call.audit?.note(.ok)
+        }
+        // The bytes of the response count with the next request.
+        call.send(response, isCounted: false)
     }
 
     /// Ends the call after the last response, or else takes as many requests as there is room for.

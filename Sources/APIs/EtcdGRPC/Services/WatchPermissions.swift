@@ -11,10 +11,10 @@ import RuntimeCore
 struct WatchPermissions {
     /// The client's right to use this stream; `nil` until its first watcher is permitted.
     private var permit: StreamPermit?
-    /// The requests to create a watcher that have no response yet, in order; `nil` for one whose
-    /// keys need no check.
+    /// The requests to create a watcher that have no response yet, in order; `nil` for one that
+    /// is rejected.
     private(set) var requested = CircularBuffer<NamedKeys?>(initialCapacity: 1)
-    private var watched: [Int64: NamedKeys] = [:]
+    private(set) var watched: [Int64: NamedKeys] = [:]
 
     /// Notes a request to create a watcher.
     ///
@@ -23,7 +23,7 @@ struct WatchPermissions {
         _ keys: NamedKeys?, _ handler: RequestHandler, _ context: @autoclosure () -> CallContext
     ) {
         if keys != nil, permit == nil { permit = handler.access.permit(context()) }
-        requested.append(permit?.hasUser == true ? keys : nil)
+        requested.append(keys)
     }
 
     /// Returns an error if the stream must end instead of sending `batch`. Must be called with all

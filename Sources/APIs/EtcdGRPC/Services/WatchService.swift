@@ -10,6 +10,7 @@ import EtcdReplica
 import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
+import EtcdUsage
 import NIOCore
 import RuntimeCore
 
@@ -28,7 +29,7 @@ package struct WatchService: Sendable {
 }
 
 /// One Watch call with all its watchers.
-private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
+private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver, WatchingClient {
     /// The most deliveries that are taken from the outbox at once, and the size after which no
     /// further one is taken. Short events are copied when they leave the outbox.
     private static let batchMax = 64
@@ -43,6 +44,8 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     private let eventHeader = EncodedHeader()
     private var awaitsBarrier = false
     private var permissions = WatchPermissions()
+    /// The watcher that has last received events.
+    private var lastNotified: Int64?
     /// The spans of the watchers; `nil` unless the call is traced.
     private var spans: WatchSpans?
 
@@ -59,6 +62,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
         case .success(let handle):
             self.handle = handle
             call.onWritable = { self.drain() }
+            call.transport.account?.add(self)
         case .failure(let error):
             release()
             call.fail(error)
@@ -118,6 +122,22 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     }
 
     func timedOut(token: UInt64) {}
+
+    // MARK: WatchingClient
+
+    var watchCount: Int { permissions.watched.count }
+
+    var slowWatch: UsedKeys? {
+        guard !call.isWritable, let keys = lastNotified.flatMap({ permissions.watched[$0] }) else {
+            return nil
+        }
+        return UsedKeys(keys.key, rangeEnd: keys.rangeEnd)
+    }
+
+    func forEachWatch(_ body: (UsedKeys) -> Bool) {
+        for keys in permissions.watched.values
+        where !body(UsedKeys(keys.key, rangeEnd: keys.rangeEnd)) { return }
+    }
 
     // MARK: private steps
 
@@ -180,6 +200,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
             spans?.delivered(delivery)
             send(delivery)
         }
+        call.countUsage(at: start)
         handler.v3.metrics.watchSends.observe(
             batch, nanoseconds: UInt64(max(0, (NIODeadline.now() - start).nanoseconds)))
     }
@@ -199,6 +220,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
             call.send(
                 WatchResponse(header: handler.header(revision: revision), watchID: id))
         case .events(let id, let revision, let mayFragment, let events):
+            lastNotified = id
             let fragmentBytes = handler.settings.maxRequestBytes + GRPCServer.Settings.overheadBytes
             eventHeader.set(handler.header(revision: revision))
             call.send(
@@ -211,6 +233,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
         if let token { call.dispatcher.cancel(token) }
         token = nil
         spans?.end()
+        call.transport.account?.remove(self)
         handle?.close()
         handle = nil
         call.onWritable = nil

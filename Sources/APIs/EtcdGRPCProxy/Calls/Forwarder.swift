@@ -62,7 +62,8 @@ struct Forwarder: Sendable {
         AuthUserChangePasswordRequest.method, AuthUserGrantRoleRequest.method,
         AuthRoleAddRequest.method, AuthRoleGetRequest.method, AuthRoleListRequest.method,
         UnlockRequest.method, ProclaimRequest.method, LeaderRequest.method, ResignRequest.method,
-        RevisionTimes.method, .healthCheck, .healthList,
+        RevisionTimes.method, UsageRequest.method, TopRequest.method, LeaseSearch.method,
+        .healthCheck, .healthList,
     ]
 
     /// Returns the methods whose messages pass through the proxy unchanged, including fields that

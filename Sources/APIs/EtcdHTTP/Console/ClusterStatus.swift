@@ -22,14 +22,6 @@ package protocol PeerStatusSource: Sendable {
     func wait(of member: Member, on loop: any EventLoop) -> EventLoopFuture<MemberWait?>
 }
 
-/// The state of one member, as this member sees it.
-package struct MemberCondition: Sendable {
-    package let member: Member
-    /// The member's status; `nil` if it did not respond, or waits at startup.
-    package let status: StatusResponse?
-    package let wait: MemberWait?
-}
-
 extension PeerStatusSource {
     /// Collects the state of every member, including this one. Never fails.
     package func conditions(

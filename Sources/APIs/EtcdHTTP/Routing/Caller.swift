@@ -17,6 +17,8 @@ import struct NIOHTTP1.HTTPHeaders
 /// The client of an HTTP request, with the credentials that it has proved.
 struct Caller {
     var context = CallContext(v2: .stranger)
+    /// The user; empty if the client has not proved a name.
+    var name = ""
     /// The hash that the caller's password has matched; `nil` if it has given no password.
     fileprivate var hash: Bytes?
 }
@@ -72,7 +74,9 @@ struct CallerIdentification: Sendable {
         let credentials = exchange.head.basicCredentials
         let claim = claim(of: exchange.head, credentials, for: requirement)
         func found(_ caller: Caller) {
-            exchange.client.audit?.record.user = name(of: caller.context)
+            var caller = caller
+            caller.name = name(of: caller.context)
+            exchange.client.audit?.record.user = caller.name
             then(caller)
         }
         guard let credentials else { return found(Caller(context: claim)) }

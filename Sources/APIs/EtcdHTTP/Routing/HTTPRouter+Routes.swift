@@ -39,6 +39,9 @@ extension HTTPRouter {
             serveKeys(exchange, body)
             return
         }
+        if surface == .clients, path.prefix(4) == Bytes("/v2/") {
+            V2Usage(exchange, in: keys.ledgers)
+        }
         if surface == .clients, settings.servesV2, path.prefix(8) == HTTPRouter.authPath,
             path.count > 8, path[8] == UInt8(ascii: "/"),
             auth.serve(exchange, path: path.dropFirst(8), body: bytes(of: body))

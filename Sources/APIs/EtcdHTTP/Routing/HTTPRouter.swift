@@ -7,6 +7,7 @@ import EtcdProto
 package import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
+package import EtcdUsage
 package import NIOCore
 package import RuntimeCore
 
@@ -35,6 +36,8 @@ package struct HTTPServices: Sendable {
     package var console: ConsoleSettings?
     /// Asks the peers whether they wait at startup; `nil` if that endpoint is not served.
     package var peers: (any PeerStatusSource)?
+    /// Where the clients of the v2 API are counted; `nil` if they are not.
+    package var ledgers: ClientLedgers?
 
     /// - Parameter background: renders the metrics.
     package init(
@@ -126,7 +129,7 @@ package final class HTTPRouter: HTTPHandler {
         self.access = access
         keys = V2KeysHandler(
             handler: handler, dispatchers: services.dispatchers, responses: responses,
-            access: access, admission: admission)
+            access: access, admission: admission, ledgers: services.ledgers)
         members = V2MembersHandler(
             handler: handler, dispatchers: services.dispatchers, access: access,
             clusterID: responses.clusterID)

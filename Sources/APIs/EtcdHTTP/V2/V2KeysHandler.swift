@@ -7,6 +7,7 @@ import EtcdReplica
 import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
+import EtcdUsage
 import EtcdV2Store
 import NIOHTTP1
 import RuntimeCore
@@ -22,11 +23,14 @@ final class V2KeysHandler: Sendable {
     let responses: V2Responses
     private let access: HTTPAccess
     private let admission: RequestAdmission
+    /// `nil` if clients are not counted.
+    let ledgers: ClientLedgers?
 
     init(
         handler: RequestHandler, dispatchers: ReplyDispatchers, responses: V2Responses,
-        access: HTTPAccess, admission: RequestAdmission
+        access: HTTPAccess, admission: RequestAdmission, ledgers: ClientLedgers?
     ) {
+        self.ledgers = ledgers
         self.handler = handler
         self.dispatchers = dispatchers
         self.responses = responses
@@ -86,6 +90,9 @@ final class V2KeysHandler: Sendable {
         _ exchange: Exchange, _ request: V2KeysRequest, key: Bytes, _ caller: Caller
     ) {
         let operation = request.operation
+        var exchange = exchange
+        exchange.client.usage = V2Usage(
+            exchange, in: ledgers, user: caller.name, operation: operation)
         // A watcher takes memory for each level of its path, too.
         if operation.method == .put || operation.method == .post || operation.wait,
             handler.v2State.hasCostlyParents(operation.path)
@@ -107,7 +114,7 @@ final class V2KeysHandler: Sendable {
             }
             let bytes = Limits.executionCopies * size
             guard bytes > MemoryBudget.smallBytes else { return write(exchange, request, caller) }
-            exchange.withMemory(bytes, .execution) {
+            exchange.withMemory(bytes, .execution) { [exchange] in
                 self.write(exchange, request, caller, holding: $0)
             }
         }
@@ -119,6 +126,7 @@ final class V2KeysHandler: Sendable {
     }
 
     func rejectCredentials(_ exchange: Exchange) {
+        if exchange.client.usage == nil { V2Usage(exchange, in: ledgers) }
         handler.authLog.v2KeyDenied(
             exchange.path.dropFirst(HTTPRouter.keysPath.count),
             user: access.claimedName(exchange.head), from: exchange.remoteAddress)
@@ -200,6 +208,8 @@ final class V2KeysHandler: Sendable {
             defer { withExtendedLifetime(reservation) {} }
             switch reply {
             case .v2(.success(var event), let raftIndex, let raftTerm):
+                client.audit?.record.isRenewal = event.isRenewal
+                client.usage?.wrote(event)
                 // A user who may only write gets no value that was there before.
                 if !maySee(event, caller) { event.removeValues(exceptNew: !event.isRefresh) }
                 // Only now the key of a POST is known.
@@ -226,7 +236,7 @@ final class V2KeysHandler: Sendable {
         let waiter = V2WatchWaiter(
             v2State: handler.v2State, dispatcher: dispatchers.dispatcher(of: exchange.eventLoop),
             responder: exchange.client.responder, isStream: request.operation.stream,
-            memory: exchange.memory, unsent: responses.unsent,
+            memory: exchange.memory, unsent: responses.unsent, usage: exchange.client.usage,
             isPermitted: { [access] in
                 access.stillPermits(caller, .v2Keys(request.operation, key: key))
             }, maySee: { [self] in maySee($0, caller) })

@@ -33,7 +33,7 @@ struct V2Responses: Sendable {
             client, storeIndex: event.storeIndex, raftIndex: raftIndex, raftTerm: raftTerm)
         let parts = V2Responses.parts(of: event, noValueOnSuccess: noValueOnSuccess)
         let status = event.isCreation ? 201 : 200
-        guard let body = begin(parts, status: status, headers, client.responder, memory) else {
+        guard let body = begin(parts, status: status, headers, client, memory) else {
             return
         }
         body.charge = V2ResponseMemory.Charge(.init(of: event), to: memory, in: unsent)
@@ -48,7 +48,7 @@ struct V2Responses: Sendable {
         let headers = self.headers(
             client, storeIndex: storeIndex, raftIndex: status.committed.rawValue,
             raftTerm: status.term.rawValue)
-        guard let body = begin(list, status: 200, headers, client.responder, memory) else { return }
+        guard let body = begin(list, status: 200, headers, client, memory) else { return }
         body.countMemory(beside: store, in: unsent)
         body.write()
     }
@@ -56,16 +56,18 @@ struct V2Responses: Sendable {
     /// Sends the head and the first part. Returns the rest; `nil` if there is none to write.
     private func begin(
         _ parts: consuming V2EventParts, status: Int, _ headers: HTTPHeaders,
-        _ responder: any HTTPResponder, _ memory: ClientMemory
+        _ client: ClientResponder, _ memory: ClientMemory
     ) -> V2LongBody? {
+        let responder = client.responder
         let first = ByteBuffer(bytes: parts.next(for: memory))
+        client.usage?.count(responseBytes: first.readableBytes)
         if parts.isFinished {
             responder.respond(status: status, headers: headers, body: first)
             return nil
         }
         responder.startFinite(status: status, headers: headers)
         responder.write(first)
-        return responder.isOpen ? V2LongBody(parts, responder, memory) : nil
+        return responder.isOpen ? V2LongBody(parts, client, memory) : nil
     }
 
     /// Responds with the result of a local read, and the current commit index and term.
@@ -131,15 +133,17 @@ private final class V2LongBody {
     private var parts: V2EventParts
     private let responder: any HTTPResponder
     private let memory: ClientMemory
+    private let usage: V2Usage?
     var charge: V2ResponseMemory.Charge?
     /// The store index and the number of written parts when the memory of a list was last counted.
     private var counted: (index: UInt64, parts: Int)?
     private var writtenParts = 0
 
-    init(_ parts: V2EventParts, _ responder: any HTTPResponder, _ memory: ClientMemory) {
+    init(_ parts: V2EventParts, _ client: ClientResponder, _ memory: ClientMemory) {
         self.memory = memory
         self.parts = parts
-        self.responder = responder
+        responder = client.responder
+        usage = client.usage
         responder.onWritable = { self.write() }
     }
 
@@ -163,7 +167,9 @@ private final class V2LongBody {
 
     func write() {
         while !parts.isFinished, responder.isWritable {
-            responder.write(ByteBuffer(bytes: parts.next(for: memory)))
+            let part = parts.next(for: memory)
+            usage?.count(responseBytes: part.count)
+            responder.write(ByteBuffer(bytes: part))
             writtenParts += 1
         }
         if parts.isFinished { responder.finish() }

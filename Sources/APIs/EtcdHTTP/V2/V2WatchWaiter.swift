@@ -4,13 +4,14 @@ import EtcdHTTPServer
 import EtcdProto
 import EtcdRequestDispatch
 import EtcdStateMachine
+import EtcdUsage
 import EtcdV2Store
 import NIOCore
 import RuntimeCore
 
 /// Sends the events of one v2 watch request. Lives until the response ends or the client
 /// disconnects.
-final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
+final class V2WatchWaiter: ReplyReceiver, EndlessResponse, WatchingClient {
     private let v2State: V2State
     private let dispatcher: ReplyDispatcher
     private let responder: any HTTPResponder
@@ -19,6 +20,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     private var watch: V2WatchID?
     private let memory: ClientMemory
     private let unsent: V2ResponseMemory
+    private let usage: V2Usage?
     /// The unsent events, oldest first, and their total size.
     private var backlog = CircularBuffer<Pending>(initialCapacity: 0)
     private var backlogBytes = 0
@@ -46,11 +48,13 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
 
     init(
         v2State: V2State, dispatcher: ReplyDispatcher, responder: any HTTPResponder, isStream: Bool,
-        memory: ClientMemory, unsent: V2ResponseMemory, isPermitted: @escaping () -> Bool,
+        memory: ClientMemory, unsent: V2ResponseMemory, usage: V2Usage?,
+        isPermitted: @escaping () -> Bool,
         maySee: @escaping (V2Event) -> Bool
     ) {
         self.memory = memory
         self.unsent = unsent
+        self.usage = usage
         self.isPermitted = isPermitted
         self.maySee = maySee
         self.v2State = v2State
@@ -64,6 +68,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         let token = dispatcher.register(self, timeoutMilliseconds: nil)
         self.token = token
         dispatcher.add(self)
+        usage?.account.add(self)
         let outcome = v2State.watch(
             request.path, recursive: request.recursive, stream: isStream, since: request.since,
             address: ReplyAddress(port: dispatcher, token: token))
@@ -132,6 +137,13 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         return event
     }
 
+    var watchCount: Int { 1 }
+    var slowWatch: UsedKeys? { backlog.isEmpty ? nil : usage?.keys }
+
+    func forEachWatch(_ body: (UsedKeys) -> Bool) {
+        if let keys = usage?.keys { _ = body(keys) }
+    }
+
     func timedOut(token: UInt64) {}
 
     /// Closes the connection without finishing the response, as etcd does.
@@ -159,6 +171,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
             var rest = parts.take() ?? V2Responses.parts(of: takeEvent())
             let part = rest.next(for: memory)
             if rest.isFinished { charge = nil } else { parts = rest }
+            usage?.count(responseBytes: part.count, isEvent: true)
             responder.write(ByteBuffer(bytes: part))
             if parts == nil, !isStream || isEnding { end() }
         }
@@ -182,6 +195,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         if let watch { v2State.cancelWatch(watch) }
         if let token { dispatcher.cancel(token) }
         dispatcher.remove(self)
+        usage?.account.remove(self)
         watch = nil
         token = nil
         parts = nil

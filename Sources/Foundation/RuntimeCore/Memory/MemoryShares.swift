@@ -48,7 +48,8 @@ package struct MemoryShares: Sendable, Hashable {
             logCacheBytes + unappliedBytes + inflightBytes + followersBytes + walWriteBytes
         // A commit copies the write buffer.
         let work = 2 * writeBufferBytes + maintenanceBytes + spareBufferBytes
-        let records = permissionCacheBytes + tokenBytes + v2HistoryBytes + timelineBytes
+        let records =
+            permissionCacheBytes + tokenBytes + v2HistoryBytes + timelineBytes + usageBytes
         let optional: [(feature: Features, bytes: Int)] = [
             (.backups, backupBytes), (.audit, auditBytes), (.tracing, spanBytes),
             (.metricsPorts, metricsBytes),
@@ -161,8 +162,11 @@ package struct MemoryShares: Sendable, Hashable {
     /// The events for v2 watchers that start in the past, which keep overwritten values in memory.
     package var v2HistoryBytes: Int { min(Limits.v2HistoryBytesMax, unit) }
 
-    /// The times of revisions.
-    package var timelineBytes: Int { min(Limits.timelineBytesMax, unit / 8 * 3) }
+    /// The times of the revisions that have no stamp.
+    package var timelineBytes: Int { min(Limits.timelineBytesMax, unit / 8) }
+
+    /// The busiest keys, the closed connections, and who renews each lease.
+    package var usageBytes: Int { min(Limits.usageBytesMax, unit / 4) }
 
     // MARK: Features
 

@@ -130,25 +130,18 @@ struct JoinClient: Sendable {
         }
         for url in endpoints where !advertised.contains(url) { sources.append(([], [url])) }
         let timeout = Self.reportTimeout
-        return await withTaskGroup(of: PeerTraffic?.self) { group in
-            for (peer, client) in sources {
-                group.addTask {
-                    let reports = await peers.survey(Question(urls: peer)).reports
-                    if let own = reports.first(where: { $0.member != .none }) {
-                        return PeerTraffic(member: own.member, receivedBytes: own.receivedBytes)
-                    }
-                    return await metrics.traffic(from: client, timeout: timeout)
-                }
+        let found = await concurrently(sources) { peer, client -> PeerTraffic? in
+            let reports = await peers.survey(Question(urls: peer)).reports
+            if let own = reports.first(where: { $0.member != .none }) {
+                return PeerTraffic(member: own.member, receivedBytes: own.receivedBytes)
             }
-            var reports: [MemberID: PeerTraffic] = [:]
-            for await report in group {
-                guard let report, members.contains(where: { $0.id == report.member }) else {
-                    continue
-                }
-                reports[report.member] = report
-            }
-            return reports
+            return await metrics.traffic(from: client, timeout: timeout)
         }
+        var reports: [MemberID: PeerTraffic] = [:]
+        for case let report? in found where members.contains(where: { $0.id == report.member }) {
+            reports[report.member] = report
+        }
+        return reports
     }
 
     /// Returns the ID of the member at the first endpoint that responds, if that member has no

@@ -34,19 +34,25 @@ package struct HTTPRequestHead: Sendable {
 package final class ConnectionInfo: Sendable {
     /// `ip:port`, or the path of a unix socket.
     package let remoteAddress: String
+    /// `remoteAddress` without the port.
+    package let host: String
     package let localAddress: String
     package let isTLS: Bool
     /// Common name of the verified client certificate, if there is one.
     package let commonName: String?
     package let memory: ClientMemory
+    /// Completes when the connection has closed; `nil` if that is not known.
+    package let closed: EventLoopFuture<Void>?
 
     /// - Parameter memory: the connection's account; `nil` for one without a limit.
     package init(
         remoteAddress: String, localAddress: String, isTLS: Bool = false,
-        commonName: String? = nil, memory: ClientMemory? = nil
+        commonName: String? = nil, memory: ClientMemory? = nil, closed: EventLoopFuture<Void>? = nil
     ) {
+        self.closed = closed
         self.memory = memory ?? ClientMemory(client: remoteAddress)
         self.remoteAddress = remoteAddress
+        host = remoteAddress.isEmpty ? "unix socket" : remoteAddress.withoutPort
         self.localAddress = localAddress
         self.isTLS = isTLS
         self.commonName = commonName

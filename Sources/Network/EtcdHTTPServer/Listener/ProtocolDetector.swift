@@ -75,7 +75,7 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
             ?? ConnectionInfo(
                 remoteAddress: context.channel.remoteAddress?.endpointText ?? "",
                 localAddress: context.channel.localAddress?.endpointText ?? "",
-                memory: memory)
+                memory: memory, closed: context.channel.closeFuture)
     }
 
     private func hand(to session: some ChannelHandler) {

@@ -208,7 +208,7 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         let info = ConnectionInfo(
             remoteAddress: remoteAddress, localAddress: localAddress, isTLS: true,
             commonName: tls.identifiesUsers ? certificate?.commonName : nil,
-            memory: memory)
+            memory: memory, closed: context.channel.closeFuture)
         end()
         do {
             try context.pipeline.syncOperations.addHandler(

@@ -3,6 +3,7 @@
 package import EtcdHTTPClient
 package import EtcdHTTPServer
 package import EtcdMembership
+import EtcdNet
 import EtcdProto
 package import NIOCore
 import NIOHTTP1
@@ -49,14 +50,8 @@ package final class PeerLinkProbe: HTTPHandler {
             serverVersion: serverVersion, minimumClusterVersion: "3.0.0", programVersion: "",
             v2Keys: { V2KeysCopy(lastChange: 0, isCurrent: false) })
         callers.withLock { $0 = Dictionary(members.map { ($0.id, false) }) { first, _ in first } }
-        return await withTaskGroup(of: (MemberID, PeerLink).self) { group in
-            for member in members {
-                group.addTask { (member.id, await self.test(member, identity, client, loop)) }
-            }
-            var links: [MemberID: PeerLink] = [:]
-            for await (id, link) in group { links[id] = link }
-            return links
-        }
+        let links = await concurrently(members) { await self.test($0, identity, client, loop) }
+        return Dictionary(zip(members.map(\.id), links)) { first, _ in first }
     }
 
     private func test(

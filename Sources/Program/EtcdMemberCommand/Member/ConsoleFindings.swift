@@ -1,6 +1,7 @@
 //  Applies the rules of `diagnose` for the console.
 
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdDiagnosis
 import EtcdHTTP
 import EtcdMembership
@@ -9,6 +10,7 @@ import EtcdProto
 import EtcdReplica
 import EtcdRequests
 import EtcdStateMachine
+import EtcdUsage
 import NIOCore
 import NIOPosix
 import Raft
@@ -22,6 +24,7 @@ struct ConsoleFindings: FindingsSource {
 
     let handler: RequestHandler
     let peers: any PeerStatusSource
+    let usage: UsageSurvey
     let metrics: any MetricsSource
     let config: ServerConfig
     /// The threads that render and parse the metrics, and read the certificates.
@@ -35,10 +38,13 @@ struct ConsoleFindings: FindingsSource {
         return loop.flatScheduleTask(in: .seconds(MemberSurvey.windowSeconds)) {
             let samples = earlier.and(sample(on: loop))
             let cluster = peers.conditions(ofAllKnownTo: handler, on: loop).and(read)
-            return cluster.and(samples).flatMap { cluster, samples in
-                let (members, hasQuorum) = cluster
-                let survey = makeSurvey(members, hasQuorum: hasQuorum, metrics: samples)
-                return background.runIfActive(eventLoop: loop) { survey.json() }
+            let reports = usage.ownReports(UsageRequest(), on: loop)
+            return cluster.and(samples.and(reports)).flatMap { cluster, own in
+                background.runIfActive(eventLoop: loop) {
+                    var survey = makeSurvey(cluster.0, hasQuorum: cluster.1, metrics: own.0)
+                    survey.usage = usage.merged(own.1)
+                    return survey.json()
+                }
             }
         }.futureResult
     }
@@ -51,13 +57,7 @@ struct ConsoleFindings: FindingsSource {
         _ members: [MemberCondition], hasQuorum: Bool, metrics: ([UInt8], [UInt8])
     ) -> MemberSurvey {
         MemberSurvey(
-            members: members.map { condition in
-                let member = condition.member
-                let listed = ClusterMember(
-                    id: member.id.rawValue, name: member.name, peerURLs: member.peerURLs,
-                    clientURLs: member.clientURLs, isLearner: member.isLearner)
-                return (listed, condition.status, condition.wait)
-            },
+            members: members,
             localID: handler.members.localID.rawValue, alarms: handler.v3.alarms.list(.none),
             hasQuorum: hasQuorum, metrics: metrics,
             certificateFiles: [config.clientTLS, config.peerTLS].flatMap {

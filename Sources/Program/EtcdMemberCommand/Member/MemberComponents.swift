@@ -25,6 +25,7 @@ import EtcdRequests
 import EtcdStateMachine
 import EtcdTLS
 import EtcdTransport
+import EtcdUsage
 import Logging
 import NIOCore
 import NIOPosix
@@ -59,6 +60,7 @@ struct MemberComponents: Sendable {
     private let tls: MemberTLS
     private let audit: MemberAudit?
     private let relay: PeerRelay
+    private let peerUsage: PeerUsage
     private let services: HTTPServices
     private let routerSettings: HTTPRouter.Settings
     /// The user of this member, if `setup` has made its certificate.
@@ -146,10 +148,14 @@ struct MemberComponents: Sendable {
             timeline, handler: handler, loop: loops.clients.next(), background: threads.background,
             logger: logger)
         let limits = RequestLimits(config, now: clock.monotonic())
+        let usage = UsageSurvey(
+            handler, loops: loops.clients.all, bytesMax: AvailableMemory.shares().usageBytes)
+        peerUsage = PeerUsage(usage, handler: handler, queries: queries)
         let methods = MethodRegistry(
             V3Services.methods(
                 handler, relay: relay, background: threads.background, health: health)
-                + HistoryService.methods(handler, timeline),
+                + HistoryService.methods(handler, timeline)
+                + UsageService(handler, survey: usage, peers: peerUsage).methods,
             memberStatus: handler,
             dispatchers: dispatchers,
             measuresDurations: config.metrics == .extensive,
@@ -158,7 +164,8 @@ struct MemberComponents: Sendable {
                 limitNanoseconds: config.warningUnaryNanoseconds, handler: handler,
                 logger: logger, reportsAll: { log.isDebugging },
                 timeText: TimestampText.microseconds),
-            background: threads.responses, tracer: tracer)
+            background: threads.responses, tracer: tracer,
+            accounts: CallAccounts(usage.ledgers, access: handler.access))
         fileChecks = FileChecks(config: config, handler: handler)
         handshakeCheck = PeerHandshakeCheck(
             handler: handler, transport: transport, queries: admission.queries, logger: logger)
@@ -187,11 +194,13 @@ struct MemberComponents: Sendable {
         }
         services.limits = limits
         services.peers = relay
+        services.ledgers = usage.ledgers
         if config.console != .off {
             services.console = ConsoleSettings(
                 allowsChanges: config.console == .readWrite, peers: relay,
                 findings: ConsoleFindings(
-                    handler: handler, peers: relay, metrics: services.metrics, config: config,
+                    handler: handler, peers: relay, usage: usage, metrics: services.metrics,
+                    config: config,
                     background: threads.background))
         }
         self.services = services
@@ -216,7 +225,9 @@ struct MemberComponents: Sendable {
             local: admission.local, auth: requiresAuth ? replica.v3.auth : nil,
             next: HTTPRouter(settings: routerSettings, surface: .metrics, services: services))
         return MemberListeners.Handlers(
-            peers: AdmissionHandler(admission, next: peers, running: (transport, handler)),
+            peers: AdmissionHandler(
+                admission, next: PeerUsageHandler(peerUsage, next: peers),
+                running: (transport, handler)),
             clients: clients, metrics: metrics,
             dispatchers: dispatchers, budget: replica.v3.reader.budget,
             database: replica.v3.backend)

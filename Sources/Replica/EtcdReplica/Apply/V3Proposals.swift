@@ -92,6 +92,10 @@ struct V3Proposals {
             header.username = AuthStore.root
             header.authRevision = v3State.auth.revision
         }
+        if case .leaseRevoke = kind {
+            header.time = clock.now().wall.unixMilliseconds
+            header.isExpiry = true
+        }
         var data: [UInt8] = []
         InternalRaftRequest(header: header, kind: kind).encode(into: &data)
         let expires = now.advanced(byMilliseconds: settings.requestMilliseconds)

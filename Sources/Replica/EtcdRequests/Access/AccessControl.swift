@@ -105,7 +105,7 @@ package final class AccessControl: Sendable {
         // roles, because a client that resumes its watches has no newer token.
         case .watch(let key, let end): v3Denial(context) { readRejection($0.info, key, end) }
         case .keys(let check): v3Denial(context, check)
-        case .database:
+        case .database, .clients:
             hasOnlyV2Users
                 ? v2RootDenial(context, acceptsTicket: false) : denial(.administrator, context)
         case .peerURL:

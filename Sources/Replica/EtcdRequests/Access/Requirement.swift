@@ -24,6 +24,8 @@ package enum Requirement {
     case keys((PermissionChecks) -> AuthError?)
     /// The right to all data of both APIs, as in a snapshot, or to become a user who has it.
     case database
+    /// The right to see the addresses of clients, and what they do in both APIs.
+    case clients
     /// The right to name a peer URL, to which the leader then sends all data.
     case peerURL
     /// The status and the findings of the console.
@@ -55,8 +57,13 @@ package struct CallContext: Sendable {
     /// The name that a verified client certificate or password has proved, if there is one.
     package var commonName: String?
     package var v2: V2Identity
+    /// The client's address without its port, for the stamps of its changes.
+    package var host: String
 
-    package init(token: String? = nil, commonName: String? = nil, v2: V2Identity = .guest) {
+    package init(
+        token: String? = nil, commonName: String? = nil, v2: V2Identity = .guest, host: String = ""
+    ) {
+        self.host = host
         self.token = token
         self.commonName = commonName
         self.v2 = v2

@@ -158,7 +158,14 @@ package struct Applier {
             v3State: v3, members: members, term: raft.term, now: now.monotonic, index: index,
             sender: sender, maxResponseBytes: address == nil ? 0 : Limits.maxResponseBytes,
             isInternal: isOwn && address == nil)
-        switch applier.apply(request.kind) {
+        let previous = v3.store.reader.currentRevision
+        let response = applier.apply(request.kind)
+        if case let revision = v3.store.reader.currentRevision, revision > previous,
+            let stamp = request.header?.stamp
+        {
+            v3.views.authors.record(stamp, of: revision, in: v3.backend)
+        }
+        switch response {
         case .now(let result):
             if case .failure(let error) = result {
                 note(request, error)

@@ -119,7 +119,9 @@ package enum DatabaseRecords {
 
     /// Whether a record may differ between members with equal data (Protocol/grpc-v3.md 10).
     package static func isVolatile(_ bucket: Bytes, _ key: UnsafeRawBufferPointer) -> Bool {
-        if bucket == V2KeysRecords.bucket.name || StoreBuckets.isSavedIndex(bucket, key) {
+        if bucket == V2KeysRecords.bucket.name || bucket == RevisionAuthors.bucket.name
+            || StoreBuckets.isSavedIndex(bucket, key)
+        {
             return true
         }
         guard bucket == meta.name else { return false }

@@ -115,7 +115,9 @@ extension MVCCStore {
             current.phase = resume.map { .index($0) } ?? .tombstones(0)
         case .tombstones: break
         }
-        if deleteTombstones(of: &current, limit: limit - (compactedRecords - before)) {
+        if deleteTombstones(of: &current, limit: limit - (compactedRecords - before)),
+            authors?.finishCompaction(at: current.revision, limit: limit, in: backend) != false
+        {
             write(current.revision, to: StoreBuckets.finishedCompactRevision)
             updateSavedIndex()
             return true
@@ -130,6 +132,7 @@ extension MVCCStore {
         noteRemoved(keys)
         compactedRecords += keys.count
         for key in keys { backend.delete(StoreBuckets.key, key: key.bytes) }
+        authors?.removeObsolete(keys.map(\.revision.main), in: backend)
     }
 
     /// Deletes up to `limit` tombstones of earlier compactions, if all older records are deleted.

@@ -47,6 +47,10 @@ package final class MVCCStore {
     package let reader: StoreReader
     let backend: Backend
     let settings: Settings
+    /// Receives the deletions of compactions; `nil` in a database without the bucket `authors`.
+    package var authors: RevisionAuthors? {
+        didSet { authors?.recover(from: backend) }
+    }
     /// The changes of the last write.
     var events: [StoreEvent] = []
     /// The compaction in progress.
@@ -117,6 +121,7 @@ package final class MVCCStore {
         reader.install(
             content.takeIndex(), current: content.currentRevision,
             compact: content.compactRevision)
+        authors?.recover(from: backend)
         savedIndexProblem = content.savedIndexProblem
         restoredRecords = content.records
         guard saving != nil else { return }

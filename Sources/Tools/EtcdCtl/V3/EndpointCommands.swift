@@ -55,15 +55,10 @@ enum EndpointCommands {
         body: { invocation in
             let settings = try await CommandSettings(invocation)
             let endpoints = try await endpoints(settings)
-            let found = await ProgressLine.duringRequest("checking \(endpoints.count) endpoints") {
-                await withTaskGroup(of: (Int, EndpointHealth).self) { group in
-                    for (position, endpoint) in endpoints.enumerated() {
-                        group.addTask { (position, await check(endpoint, settings)) }
-                    }
-                    return await group.reduce(into: []) { $0.append($1) }
-                }
+            let results = await ProgressLine.duringRequest("checking \(endpoints.count) endpoints")
+            {
+                await concurrently(endpoints) { await check($0, settings) }
             }
-            let results = found.sorted { $0.0 < $1.0 }.map(\.1)
             try settings.output.show(results)
             if results.contains(where: { !$0.error.isEmpty }) {
                 throw ToolError("unhealthy cluster")

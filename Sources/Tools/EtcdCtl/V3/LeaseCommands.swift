@@ -56,6 +56,7 @@ enum LeaseCommands {
                 LeaseTimeToLiveRequest(id: id, keys: invocation.isOn("keys")), isTimed: false,
                 exitCode: ToolExit.badConnection)
             try context.output.show(response, hasKeys: invocation.isOn("keys"))
+            if response.ttl >= 0 { await UsageCommands.noteOwner(of: id, context) }
             return 0
         })
 

@@ -49,7 +49,7 @@ enum V3Program {
     static func additions(_ backups: BackupReader) -> [ToolCommand] {
         [
             HistoryCommand.command, UndoCommand.command(backups), ExportCommand.command,
-            DiffCommand.command, ImportCommand.command,
+            DiffCommand.command, ImportCommand.command, UsageCommands.clients, UsageCommands.top,
         ]
     }
 

@@ -1,6 +1,7 @@
 //  Rules that each read a metric of single members, and the rule about incomparable hashes.
 
 import EtcdProto
+import EtcdToolSupport
 import RuntimeCore
 
 extension Diagnosis {
@@ -190,9 +191,12 @@ extension Diagnosis {
             guard let count = member.metrics?.latest[name], count > 0,
                 member.metrics?.earlier[name] ?? 0 > 0
             else { return nil }
+            let culprit = leadingClient(of: member, measured) { $0.slowWatch == nil ? 0 : 1 }.map {
+                "; \($0.name?.text ?? "") does not read the events of \($0.slowWatch?.text ?? "")"
+            }
             return Finding(
                 .warning, "slow-watchers", "watchers of \(member.title) receive their events late",
-                evidence: "\(Int(count)) are behind (\(name))",
+                evidence: "\(Int(count)) are behind (\(name))\(culprit ?? "")",
                 next: .log(member: member.title))
         }
     }

@@ -134,8 +134,8 @@ extension CommandContext {
         return others?.count ?? 0 > 0 ? hint : nil
     }
 
-    /// Returns each revision with its time, which is 0 if it is not known. etcd does not record
-    /// times.
+    /// Returns each revision with its author and its time, as far as they are known. etcd records
+    /// neither.
     func times(of revisions: [Int64]) async -> [RevisionTime] {
         let all = revisions.map { RevisionTime(revision: $0, time: 0) }
         var found: [RevisionTime] = []
@@ -144,10 +144,15 @@ extension CommandContext {
         while found.count < all.count {
             progress.advance(to: found.count, of: all.count)
             let part = Array(all[found.count...].prefix(RevisionTimes.entriesMax))
-            let response = try? await cluster.call(
-                RevisionTimes(entries: part), until: settings.newDeadline)
-            guard let response, response.entries.count == part.count else { break }
-            found += response.entries
+            do throws(GRPCStatus) {
+                let response = try await callOwnMember(RevisionTimes(entries: part))
+                guard response.entries.count == part.count else { break }
+                found += response.entries
+            } catch {
+                guard error.code != .unimplemented else { break }
+                ToolOutput.writeError("Cannot read the times and authors: \(error.toolText).\n")
+                break
+            }
         }
         return found + all[found.count...]
     }

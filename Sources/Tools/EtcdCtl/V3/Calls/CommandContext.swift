@@ -117,6 +117,32 @@ struct CommandContext: Sendable {
             throw ToolError(prefix.isEmpty ? text : "\(prefix) (\(text))", exitCode: exitCode)
         }
     }
+
+    /// Sends a request that etcd does not know. If it reaches etcd, it tries the other endpoints
+    /// and members.
+    func callOwnMember<Request: ClientRequest>(_ request: Request) async throws(GRPCStatus)
+        -> Request.Response
+    {
+        do throws(GRPCStatus) {
+            return try await cluster.call(request, until: settings.newDeadline)
+        } catch {
+            guard error.code == .unimplemented else { throw error }
+            let list = try? await cluster.call(MemberListRequest(), until: settings.newDeadline)
+            let urls = (list?.members ?? []).flatMap(\.clientURLs).filter(settings.client.permits)
+            var tried: Set<String> = []
+            for url in settings.client.endpoints + urls
+            where tried.insert(settings.client.origin(url)).inserted {
+                guard let member = try? await settings.connect(to: [url]) else { continue }
+                defer { member.close() }
+                do throws(GRPCStatus) {
+                    return try await member.call(request, until: settings.newDeadline)
+                } catch {
+                    if error.isDenied { throw error }
+                }
+            }
+            throw error
+        }
+    }
 }
 
 extension ClientSettings {

@@ -29,7 +29,7 @@ struct ChangeSummary: Sendable {
     private(set) var keys: [Bytes]
 
     /// Returns one summary for each revision and kind of change. A long series of similar
-    /// revisions, as a script writes them, becomes a single summary.
+    /// revisions, as a script writes them, becomes a single summary for each author.
     ///
     /// - Parameters:
     ///   - events: in the order of their revisions.
@@ -52,12 +52,18 @@ struct ChangeSummary: Sendable {
                 series[series.count - 1].append(change)
             }
         }
-        return series.flatMap { changes -> [ChangeSummary] in
-            guard changes.count > seriesMax, var sum = changes.first else { return changes }
-            sum.lastRevision = changes[changes.count - 1].lastRevision
-            sum.keys = Set(changes.flatMap(\.keys)).sorted()
-            return [sum]
+        return series.flatMap { changes in
+            Dictionary(grouping: changes, by: \.first.author).values.flatMap(summed)
+                .sorted { $0.first.revision < $1.first.revision }
         }
+    }
+
+    /// Sums up the changes of one author in a series, if they are many.
+    private static func summed(_ changes: [ChangeSummary]) -> [ChangeSummary] {
+        guard changes.count > seriesMax, var sum = changes.first else { return changes }
+        sum.lastRevision = changes[changes.count - 1].lastRevision
+        sum.keys = Set(changes.flatMap(\.keys)).sorted()
+        return [sum]
     }
 
     /// Returns whether `next` belongs to the same series. A different number of keys ends a series,

@@ -3,6 +3,7 @@
 
 import EtcdClient
 import EtcdHTTPClient
+import EtcdNet
 import EtcdProto
 import EtcdToolSupport
 import NIOCore
@@ -101,12 +102,9 @@ struct Room: Sendable {
         let listed = (list?.members ?? []).filter { $0.id != 0 && !$0.clientURLs.isEmpty }
         let urls = listed.compactMap { $0.clientURLs.first(where: client.permits) }
         if let pages = try? ClientPages(client, timeout: Self.timeout) {
-            members = await withTaskGroup(of: Member?.self) { group in
-                for endpoint in Set((client.endpoints + urls).map(client.origin)) {
-                    group.addTask { await Self.member(at: endpoint, pages) }
-                }
-                return await group.reduce(into: []) { if let member = $1 { $0.append(member) } }
-            }
+            let endpoints = Set((client.endpoints + urls).map(client.origin)).sorted()
+            members = await concurrently(endpoints) { await Self.member(at: $0, pages) }
+                .compactMap(\.self)
             pages.close()
         }
         // The port may serve only gRPC.
