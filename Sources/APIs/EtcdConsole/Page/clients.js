@@ -85,6 +85,7 @@ export class Clients {
     #pause = button(t('Pause'), () => this.#togglePause(), { 'aria-pressed': 'false' });
     #notes = h('div', { class: 'warnings', role: 'alert' });
     #rankings = rankings();
+    #toSizes = button(t('Largest keys') + ' ↓', () => this.#rankings.largest.scrollIntoView());
     #filter = nameField(t('Filter by any text'), { type: 'search', oninput: () => this.#turnTo(0) });
     #prefix = nameField(t('Prefix of watches and leases'), { type: 'search', oninput: afterTyping(() => this.#ask()) });
     #onlyV2 = h('input', { type: 'checkbox', onchange: () => this.#ask() });
@@ -95,7 +96,9 @@ export class Clients {
     element = h(
         'div',
         { class: 'clients' },
-        [h('header', {}, this.#title, this.#read.element, this.#pause), this.#notes, this.#rankings.busiest],
+        h('header', {}, this.#title, this.#read.element, this.#pause, this.#toSizes),
+        this.#notes,
+        this.#rankings.busiest,
         h(
             'section',
             { class: 'card all', 'aria-label': t('Clients') },
@@ -152,6 +155,7 @@ export class Clients {
     #ask() {
         this.#query = { ...this.#query, prefix: btoa(toBytes(this.#prefix.value)), v2: this.#onlyV2.checked };
         this.#page = 0;
+        this.#range.textContent = t('Loading …');
         this.#readList();
     }
 
@@ -167,7 +171,7 @@ export class Clients {
         } catch (failure) {
             if (v3.isDenial(failure)) return this.#deny();
             this.#failure = failure;
-            if (!this.#report) this.#range.textContent = '';
+            this.#range.textContent = '';
         }
         this.#showNotes();
     });

@@ -1,8 +1,9 @@
 // The busiest keys and clients of the last minute, and the largest keys and prefixes.
 
 import { h, number, patch, size, table } from './dom.js';
+import { below } from './stores.js';
 import { t } from './texts.js';
-import { clientLine, keysLine, rateLabels, rates } from './usage.js';
+import { clientLine, foreign, keysLine, rateLabels, rates } from './usage.js';
 
 export const rankMax = 10;
 
@@ -20,11 +21,14 @@ function ranking(title, labels) {
     };
 }
 
+/** The member names a prefix without the end of its range. */
+const prefixLine = (keys = {}) => keysLine({ ...keys, ...below(atob(keys.key ?? '')) });
+
 const pair = (kind, ...cards) => h('div', { class: `pair ${kind}` }, cards.map((each) => each.element));
 
 export function rankings() {
     const keys = ranking(t('Busiest keys'), [t('Key'), t('A client'), ...rateLabels()]);
-    const clients = ranking(t('Busiest clients'), [t('Client'), ...rateLabels()]);
+    const clients = ranking(t('Busiest clients'), [t('Client'), t('User agent'), ...rateLabels()]);
     const largeKeys = ranking(t('Largest keys'), [t('Key'), t('Size')]);
     const prefixes = ranking(t('Largest prefixes'), [t('Prefix'), t('Keys'), t('Size')]);
     const first = (list = []) => list.slice(0, rankMax), bytes = (each) => size(Number(each.bytes ?? 0));
@@ -40,7 +44,7 @@ export function rankings() {
                 t('Of the last minute. The numbers are approximate.'),
             );
             clients.show(
-                first(report.clients).map((each) => [clientLine(each.name), ...rates(each.load)]),
+                first(report.clients).map(({ name, load }) => [clientLine(name), foreign(name?.agent), ...rates(load)]),
                 t('Of the last minute.'),
             );
             const { sizes } = report;
@@ -50,12 +54,8 @@ export function rankings() {
                 ? t('Keys measured so far: {0} …', number(Number(sizes.measured ?? 0)))
                 : t('Without older values. "Refresh" measures again.');
             largeKeys.show(first(sizes.keys).map((each) => [keysLine(each.keys), bytes(each)]), note);
-            prefixes.show(
-                first(sizes.prefixes).map((
-                    each,
-                ) => [keysLine(each.keys), number(Number(each.count ?? 0)), bytes(each)]),
-                note,
-            );
+            const prefixRow = (each) => [prefixLine(each.keys), number(Number(each.count ?? 0)), bytes(each)];
+            prefixes.show(first(sizes.prefixes).map(prefixRow), note);
         },
 
         /** Replaces the numbers that are now out of date with the reason. */

@@ -9,7 +9,9 @@ const places = { v3: new Place('v3'), v2: new Place('v2') };
 
 /** Returns the text of `UsedKeys`, its address if the key browser can show it, and whether it is a prefix. */
 function described({ key: start = '', range_end: rangeEnd = '', v2 = false, cut = false }) {
-    const key = atob(start), end = atob(rangeEnd), place = v2 ? places.v2 : places.v3;
+    const name = atob(start), end = atob(rangeEnd), place = v2 ? places.v2 : places.v3;
+    // The range of a recursive v2 request begins with the directory itself.
+    const key = v2 && end === after(name + '/') ? name + '/' : name;
     if (cut) return { text: readable(key) + '…' };
     if (!end) return { text: readable(key) || '""', href: place.linkTo(key) };
     if (end === '\0' && key <= '\0') return { text: t('All keys'), href: place.link('') };
@@ -38,7 +40,10 @@ const rate = (count, milliseconds) => Number(count) / Math.max(1, Number(millise
 export const rateLabels = () => [t('Requests/s'), t('Bytes/s')];
 
 /** Returns the texts for the requests and the bytes of a `Load`, each for one second. */
-export const rates = ({ requests = 0, bytes = 0, ms = 0 } = {}) => [number(rate(requests, ms)), size(rate(bytes, ms))];
+export function rates({ requests = 0, bytes = 0, ms = 0 } = {}) {
+    const count = rate(requests, ms);
+    return [count > 0 && count < 0.1 ? `< ${number(0.1)}` : number(count), size(rate(bytes, ms))];
+}
 
 /** Returns a warning for each `SilentMember`. `text` takes the name and the reason. */
 export const silentNotes = (silent, text) =>
