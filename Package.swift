@@ -553,6 +553,8 @@ folder(
                 "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator", nioTesting,
             ] + nio),
         tests(
+            "EtcdUsageTests", ["EtcdHTTPServer", "EtcdProto", "EtcdUsage", "RuntimeCore"] + nio),
+        tests(
             "EtcdGRPCTests",
             [
                 "EtcdRequestDispatch", "EtcdGRPC", "EtcdHTTPServer", "EtcdMVCC", "EtcdNet",

@@ -181,6 +181,8 @@ TABLE = {
             file=flows.saved_snapshot)),
         Row("diagnose", command("etcd-swift diagnose", has("a linearizable read succeeds"), ALL),
             stand_in=("etcd has no such command", None, None)),
+        Row("ctl-top", command("etcdctl top", has(ALL.prefix), ALL),
+            stand_in=("etcd's get -w json", "etcd", ctl_list(ALL, "-w json", '"key":'))),
         Row("grpc-defragment", one_call(
             "Defragment", lambda *_: {}, lambda site, keys, _: site.count(keys) == keys.count, ALL)),
         Row("start-many-keys", flows.restart(ALL)),
@@ -209,6 +211,8 @@ TABLE = {
         Row("tcp-gateway-range-many", ranges(MANY, tcp_gateway)),
         Row("ctl-get", command("etcdctl get {key}", has('"service"'), SOME)),
         Row("ctl-member-list", command("etcdctl member list", has("started"))),
+        Row("ctl-clients", command("etcdctl clients", has("USER AGENT")),
+            stand_in=("etcd has no such command", None, None)),
         Row("ctl-endpoint-status", command("etcdctl endpoint status -w json", has('"dbSize"'))),
         Row("ctl-make-mirror", flows.mirror(SOME)),
         Row("ctl-put", command("etcdctl put {key} {value}", has("OK"), SOME)),

@@ -68,9 +68,7 @@ extension ClientLedger {
         var counts: [UsedKeys: Int] = [:]
         var count = 0
         watches.forEachWatch { keys in
-            guard RangeEnd.overlaps(keys.key, end: keys.rangeEnd, prefix: prefix) else {
-                return true
-            }
+            guard keys.overlaps(prefix) else { return true }
             count += 1
             if count <= sampledWatchesMax { counts[keys, default: 0] += 1 }
             return count < sampledWatchesMax || !prefix.isEmpty
@@ -80,5 +78,16 @@ extension ClientLedger {
             prefix.isEmpty ? watches.watchCount : count,
             keys.prefix(UsageReport.examplesMax).map(\.key.shortened)
         )
+    }
+}
+
+extension UsedKeys {
+    fileprivate func overlaps(_ prefix: Bytes) -> Bool {
+        guard isV2, !rangeEnd.isEmpty else {
+            return RangeEnd.overlaps(key, end: rangeEnd, prefix: prefix)
+        }
+        // `/a` and its content do not include `/a-b`.
+        let content = Bytes(rangeEnd.array.dropLast() + [UInt8(ascii: "/")])
+        return RangeEnd.overlaps(content, end: rangeEnd, prefix: prefix)
     }
 }

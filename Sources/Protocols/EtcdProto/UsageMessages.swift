@@ -92,7 +92,7 @@ package struct UsedKeys: ProtobufMessage {
     package static let messageName = "etcdswift.UsedKeys"
 
     package var key = Bytes.empty
-    /// As in the v3 API. A recursive v2 request has the range of its directory's content.
+    /// As in the v3 API. A recursive v2 request has the end of its directory's content.
     package var rangeEnd = Bytes.empty
     package var isV2 = false
     /// Whether `key` is only the beginning of a long key.

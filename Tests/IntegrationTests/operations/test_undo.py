@@ -89,7 +89,8 @@ def test_history_with_a_deletion_at_the_compaction(start):
 
 
 def test_times_survive_a_restart_but_no_restore(start, tmp_path):
-    """The times are gone even if their file is copied into the restored data directory."""
+    """A restore keeps the times of its backup. Later ones are gone, even if the member's own observations are copied
+    into the restored data directory."""
     member = start()
     with Client(member.client) as client:
         _, time = timed_put(member, client, "k", "v")
@@ -106,7 +107,8 @@ def test_times_survive_a_restart_but_no_restore(start, tmp_path):
                  "--initial-advertise-peer-urls", member.peer], check=True)
     shutil.copy(tmp_path / "times", f"{member.data_dir}/member")
     member.start().wait_ready()
-    assert "time" not in history(member, "k")[-1]
+    assert history(member, "k")[-1]["time"] == time
+    assert "cannot" in ctl(member, "history", "later", "--since", later).stderr
     assert_recovered([member], {"later": None})
 
 
@@ -150,7 +152,7 @@ def test_follower_has_no_times_while_it_cannot_prove_that_it_keeps_up():
 def test_help_lists_our_commands():
     for name in ("ctl", "etcdctl"):
         listed = harness.run([harness.OURS, name, "--help"]).stdout
-        assert all(f"\n  {each} " in listed for each in ("history", "undo", "export", "diff", "import"))
+        assert all(f"\n  {each} " in listed for each in ("history", "undo", "export", "diff", "import", "clients", "top"))
 
 
 def test_abbreviations_are_unchanged(start, tmp_path):

@@ -32,6 +32,7 @@ NEEDS = {
     "any root": "r r r r",
     "team's v2 key": "tr tr atr tr",
     "other v2 key": "r r ar r",
+    "a member": "- - - -",
 }
 # The states that follow from enabling one authentication.
 ENABLED = {"none": ["v3", "v2", "v2 with guest"], "v3": ["both"], "v2": ["both"], "v2 with guest": ["both"]}
@@ -54,7 +55,8 @@ CALLS = [
     ("v3 user", "Proclaim Resign", LEADER),
     ("v3 user", "LeaseGrant", {"TTL": 1}),
     ("v3 user", "LeaseRevoke LeaseKeepAlive LeaseTimeToLive", {"ID": 1}),
-    ("v3 user", "LeaseLeases MemberList Status Alarm Times", {}),
+    ("v3 user", "LeaseLeases MemberList Status Alarm Times Leases", {}),
+    ("any root", "Clients Top", {}),
     ("nothing", "AuthStatus", {}),
     ("v3 root", "Alarm", {"action": "DEACTIVATE", "alarm": "NOSPACE"}),
     ("v3 root", "Compact", {"revision": 1 << 40}),
@@ -73,8 +75,10 @@ CALLS = [
     ("any root", "UserGrantRole", {"user": "nobody", "role": "root"}),
 ]
 SWITCHES = {"AuthEnable", "AuthDisable", "/v2/auth/enable"}
-TIMES = v3_messages.Method("Times", "/etcdswift.History/Times", *[v3_messages.MESSAGE["StatusRequest"]] * 2, "unary",
-                           "/v3/history/times")
+ALL_METHODS = METHODS | {
+    name: v3_messages.Method(name, f"/etcdswift.{service}/{name}", *[v3_messages.MESSAGE["StatusRequest"]] * 2, "unary",
+                             f"/v3/{service}/{name}".lower())
+    for service, name in [("History", "Times"), ("Usage", "Clients"), ("Usage", "Top"), ("Usage", "Leases")]}
 OLD_GATEWAY_PATHS = {f"/v3/lease/{name}": [f"/v3/kv/lease/{name}"] for name in ("revoke", "timetolive", "leases")}
 
 VERBS = ["GET", "HEAD", "PUT", "POST", "DELETE"]
@@ -104,6 +108,7 @@ PEER_PATHS = [
     ("nothing", "POST", "/raft /raft/snapshot /leases /leases/internal /leases/renewals /leases/times "
                         "/members/database /members/database/1"),
     ("v3 root", "POST", "/members/promote/1"),
+    ("a member", "POST", "/members/usage /members/usage/asked"),
 ]
 REFUSAL = re.compile("permission denied|user name is empty|invalid auth token|CommonName of client")
 
@@ -179,7 +184,7 @@ class Scene:
         web, client = (self.secure, self.certified) if caller == "p" else (self.plain, self.client)
         for need, names, fields in CALLS:
             fields = {"peerURLs": [self.member.peer]} if fields is PEER else fields
-            for method in (METHODS.get(name, TIMES) for name in names.split()):
+            for method in (ALL_METHODS[name] for name in names.split()):
                 title = f"{method.name} {method.path} {fields}"
                 yield "gRPC", title, need, lambda: self.call(client, method, fields)
                 body = json.dumps(v3_messages.as_json(v3_messages.build(method.request, fields)))
@@ -235,7 +240,7 @@ def test_every_route_has_a_row(scene):
     def listed(table):
         paths = [path for _, _, paths in table for path in paths.split()]
         return {"/".join(parts[:end]) for parts in (path.split("/") for path in paths) for end in range(2, 6)}
-    methods = [METHODS.get(name, TIMES) for _, names, _ in CALLS for name in names.split()]
+    methods = [ALL_METHODS[name] for _, names, _ in CALLS for name in names.split()]
     registered = re.findall(r'(?m)^grpc_server_started_total\{grpc_method="(\w+)",grpc_service="([\w.]+)"',
                             scene.member.request("GET", "/metrics").body.decode())
     assert {f"/{service}/{name}" for name, service in registered} == {method.path for method in methods}
@@ -246,14 +251,15 @@ def test_every_route_has_a_row(scene):
     parts = {"/enable", "/auth/authenticate", "/v3", "/v3beta", "/proc/self/statm"}
     assert paths_in("EtcdHTTP/**/*.swift", "LockedOutClients.swift") - parts <= listed(PATHS)
     assert paths_in("PeerPath.swift", "ClusterQueries.swift", "DatabaseDelivery.swift", "PeerReport.swift",
-                    "MemberWait.swift", "AdmissionHandler.swift") <= listed(PEER_PATHS) | listed(PATHS)
+                    "MemberWait.swift", "AdmissionHandler.swift", "PeerUsage.swift"
+                    ) <= listed(PEER_PATHS) | listed(PATHS)
 
 
 @pytest.mark.parametrize("state", ["none", *STATES])
 def test_table(scene, state):
     wrong = []
     for (interface, name, need, caller), has_passed in scene.results(state).items():
-        permitted = dict(zip(STATES, NEEDS[need].split())).get(state, CALLERS)
+        permitted = dict(zip(STATES, NEEDS[need].split())).get(state, "" if need == "a member" else CALLERS)
         acts_as = {"gRPC": "r", "peer": "a"}.get(interface, "p") if caller == "p" else caller
         if has_passed != (acts_as in permitted):
             wrong.append((interface, name, caller, has_passed))

@@ -61,10 +61,14 @@ OURS_ONLY = [
     "etcdswift.LeaseTimes", "etcdswift.LeaseTimes.Remaining", "etcdswift.LeaseTimesRequest", "etcdswift.RenewalBatch",
     "etcdswift.RevisionTime", "etcdswift.RevisionTimes", "ArchiveSegment", "V2KeysEntry", "V2KeysHeader",
     "V2Change", "SavedV2Keys", "V2Outages", "OutageFile", "etcdswift.UserNotice",
+    *(f"etcdswift.{name}" for name in (
+        "Author StampBlock StampBlock.Change UsageRequest TopRequest Load UsedKeys Renewal ClientName ClientUsage "
+        "KeyUsage SilentMember UsageReport KeySize KeySizes LeaseSearch OwnedLeases OwnedLeases.Lease").split()),
     # Only our own heartbeats have this field, and etcd skips it.
     "raftpb.Message 1001",
-    # Only our own Raft entries have this field, and etcd skips it.
-    "etcdserverpb.AlarmRequest 1001 lacks_memory",
+    # Only our own Raft entries have these fields, and etcd skips them.
+    "etcdserverpb.AlarmRequest 1001 lacks_memory", "etcdserverpb.RequestHeader 1001", "etcdserverpb.RequestHeader 1002",
+    "etcdserverpb.RequestHeader 1003",
     # These read or carry the messages of other types.
     "EntryPayload", "LongBytes", "MessageReader", "bytes"]
 ETCD_ONLY = [

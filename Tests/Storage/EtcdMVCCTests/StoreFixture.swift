@@ -68,7 +68,7 @@ final class StoreFixture {
     private static func openBackend(_ directory: String, _ memory: MemoryShares) throws -> Backend {
         try Backend.open(
             path: directory + "/db", in: PosixFileSystem(),
-            buckets: [StoreBuckets.key, StoreBuckets.meta],
+            buckets: [StoreBuckets.key, StoreBuckets.meta, RevisionAuthors.bucket],
             settings: Backend.Settings(memory: memory))
     }
 
