@@ -553,7 +553,8 @@ folder(
                 "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator", nioTesting,
             ] + nio),
         tests(
-            "EtcdUsageTests", ["EtcdHTTPServer", "EtcdProto", "EtcdUsage", "RuntimeCore"] + nio),
+            "EtcdUsageTests",
+            ["EtcdHTTPServer", "EtcdProto", "EtcdUsage", "RuntimeCore", nioTesting] + nio),
         tests(
             "EtcdGRPCTests",
             [

@@ -5,6 +5,7 @@ package import EtcdHTTPServer
 import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
+package import EtcdReplica
 package import EtcdRequests
 import EtcdStateMachine
 package import EtcdTransport
@@ -23,14 +24,22 @@ package final class PeerUsage: PeerUsageSource {
     fileprivate static let confirmationPath = "/members/usage/asked"
     fileprivate static let requestBytesMax = 64 << 10
     private static let timeout = TimeAmount.seconds(3)
+    /// The timeout for a member to which this one has no Raft connection.
+    private static let shortTimeout = TimeAmount.milliseconds(500)
 
     private let survey: UsageSurvey
     private let handler: RequestHandler
     private let client: HTTPClient
+    private let peers: any PeerConnectivity
+    private let gate = SurveyGate(places: 2)
     /// The nonces of this member's requests that have no response yet.
     private let pending = Locked<Set<UInt64>>([])
 
-    package init(_ survey: UsageSurvey, handler: RequestHandler, queries: ClusterQueries) {
+    package init(
+        _ survey: UsageSurvey, handler: RequestHandler, queries: ClusterQueries,
+        peers: any PeerConnectivity
+    ) {
+        self.peers = peers
         self.survey = survey
         self.handler = handler
         client = queries.client
@@ -45,26 +54,46 @@ package final class PeerUsage: PeerUsageSource {
         request.asker = handler.members.localID.rawValue
         request.nonce = nonce
         pending.withLock { _ = $0.insert(nonce) }
-        return post(request, to: Self.reportPath, of: member, on: loop).map { response in
-            self.pending.withLock { _ = $0.remove(nonce) }
-            let urls = member.peerURLs.joined(separator: ",")
-            let reason: String
-            switch response {
-            case .success(let response) where response.status == 200:
-                let body = Bytes(Array(response.body.readableBytesView))
-                if let report = try? UsageReport(decoding: body) { return report }
-                reason = "the response from \(urls) is no report"
-            case .success(let response) where response.status == 404:
-                reason = "it runs etcd or an earlier release, which records no clients"
-            case .success(let response):
-                let text = String(String(buffer: response.body).prefix(200).prefix { $0 != "\n" })
-                reason = "\(urls) responds with status \(response.status): \(text.printable)"
-            case .failure(let error): reason = "no response from \(urls): \(error)"
-            }
-            var report = UsageReport()
-            report.silent = [SilentMember(member.reportName, reason: reason)]
-            return report
+        return post(request, to: Self.reportPath, of: member, on: loop).flatMap { [self] response in
+            pending.withLock { _ = $0.remove(nonce) }
+            return inBackground(for: member, on: loop) { Self.report(in: response, of: member) }
+        }.recover { _ in Self.silence(of: member, "the asking member is overloaded") }
+    }
+
+    private static func report(
+        in response: Result<HTTPClientResponse, any Error>, of member: Member
+    )
+        -> UsageReport
+    {
+        switch response {
+        case .success(let response) where response.status == 200:
+            return (try? UsageReport(decoding: Bytes(Array(response.body.readableBytesView))))
+                ?? silence(of: member, "its response is no report")
+        case .success(let response) where response.status == 404:
+            return silence(
+                of: member, "it runs etcd or an earlier release, which records no clients")
+        case .success(let response):
+            let text = String(String(buffer: response.body).prefix(200).prefix { $0 != "\n" })
+            return silence(of: member, "it responds with status \(response.status): \(text)")
+        case .failure(let error):
+            return silence(of: member, "no response at its peer port: \(error)")
         }
+    }
+
+    private static func silence(of member: Member, _ reason: String) -> UsageReport {
+        var report = UsageReport()
+        report.silent = [SilentMember(member.reportName, reason: reason.printable)]
+        return report
+    }
+
+    private func inBackground<Value: Sendable>(
+        for member: Member, on loop: any EventLoop, _ work: @escaping @Sendable () -> Value
+    ) -> EventLoopFuture<Value> {
+        let result = loop.makePromise(of: Value.self)
+        if !handler.reads.longReads.submit(for: member.reportName, { result.succeed(work()) }) {
+            result.fail(PeerServiceError.timeout)
+        }
+        return result.futureResult
     }
 
     /// Sends a request to all peer URLs of a member, and returns the first response or last error.
@@ -79,7 +108,8 @@ package final class PeerUsage: PeerUsageSource {
                 HTTPClientRequest(
                     method: "POST", origin: url, target: path, body: ByteBuffer(bytes: body),
                     isRepeatable: true
-                ), on: loop, timeout: Self.timeout,
+                ), on: loop,
+                timeout: peers.activeSince(member.id) == nil ? Self.shortTimeout : Self.timeout,
                 maximumBody: min(handler.v3.reader.budget.limit / 4, 256 << 20)
             ).map { first.succeed(.success($0)) }
         }
@@ -107,15 +137,15 @@ package final class PeerUsage: PeerUsageSource {
             guard case .success(let response) = $0, response.status == 204 else {
                 return loop.makeSucceededFuture(nil)
             }
-            return survey.ownReports(request, on: loop).flatMap { [self] reports in
-                let encoded = loop.makePromise(of: [UInt8]?.self)
-                let isTaken = handler.reads.longReads.submit(for: asker.reportName) { [self] in
-                    var bytes: [UInt8] = []
-                    survey.merged(reports).encode(into: &bytes)
-                    encoded.succeed(bytes)
+            return gate.enter(on: loop).flatMap { [self] ticket in
+                guard let ticket else { return loop.makeFailedFuture(PeerServiceError.timeout) }
+                return survey.ownReports(request, on: loop).flatMap { [self] reports in
+                    inBackground(for: asker, on: loop) { [survey] in
+                        var bytes: [UInt8] = []
+                        withExtendedLifetime(ticket) { survey.merged(reports).encode(into: &bytes) }
+                        return bytes
+                    }
                 }
-                if !isTaken { encoded.fail(PeerServiceError.timeout) }
-                return encoded.futureResult
             }
         }
     }

@@ -31,7 +31,9 @@ package final class ClientAccount {
     /// Of a longer user agent, only the beginning is kept.
     static let agentBytesMax = 120
     /// The memory of an account with its texts, and with its place in a table.
-    static let memoryBytes = 768
+    static let memoryBytes = 640
+    /// The most requests of a client that only asks for its token.
+    static let loginRequests: Int64 = 2
 
     var identity: Identity
     let isOpen: Bool
@@ -42,6 +44,9 @@ package final class ClientAccount {
     var successor: ClientAccount?
     /// Whether a renewal may refer to this account.
     var hasRenewed = false
+    private var hasWatched = false
+    /// Equal for the connections of one host and user agent.
+    let origin: Int
     /// Whether the ledger has dropped this account of closed connections.
     var isForgotten = false
     /// The ledger lasts as long as its event loop.
@@ -51,11 +56,18 @@ package final class ClientAccount {
         self.identity = identity
         self.isOpen = isOpen
         self.ledger = ledger
+        origin = identity.address.withoutPort.hashValue ^ identity.agent.hashValue
         meter = LoadMeter(now: now)
     }
 
     /// The account that stands for this client now.
     var current: ClientAccount { successor ?? self }
+
+    /// Whether the account may become that of the user who has just got a token.
+    var hasOnlyLoggedIn: Bool {
+        identity.user.isEmpty && !hasRenewed && !hasWatched
+            && meter.reading(now: meter.last).load.requests <= Self.loginRequests
+    }
 
     func name(member: String) -> ClientName {
         var name = ClientName()
@@ -88,10 +100,12 @@ package final class ClientAccount {
 
     /// Notes that the client has given a v2 key a TTL.
     package func renewed(v2Key key: Bytes, at time: NIODeadline) {
+        guard key.count <= RenewalTable.keyBytesMax else { return }
         ledger.note(.v2Key(Bytes(key.array)), by: self, isGrant: false, now: time.milliseconds)
     }
 
     package func add(_ watcher: any WatchingClient) {
+        hasWatched = true
         ledger.watchers[ObjectIdentifier(watcher)] = (self, watcher)
     }
 

@@ -11,6 +11,10 @@ extension ClientLedger {
     /// all members together tell which renewal is the last one.
     func report(_ request: UsageRequest, member: String, now: Int) -> UsageReport {
         var report = UsageReport()
+        if request.prefix.isEmpty, !request.isLeasesOnly {
+            report.keys = keys.usage(member: member, now: now)
+        }
+        if request.isKeysOnly { return report }
         var places: [ObjectIdentifier: Int] = [:]
         func place(of account: ClientAccount) -> Int? {
             if request.isV2Only, account.identity.api != .v2 { return nil }
@@ -25,11 +29,16 @@ extension ClientLedger {
             return report.clients.count - 1
         }
         if request.prefix.isEmpty, !request.isLeasesOnly {
-            for account in open.values.joined() { _ = place(of: account) }
+            // A user's connection also makes requests without a user, to renew its token.
+            for accounts in open.values {
+                for account in accounts
+                where accounts.count == 1 || !account.identity.user.isEmpty
+                    || account.meter.reading(now: now).load.requests > ClientAccount.loginRequests
+                { _ = place(of: account) }
+            }
             for account in closed.values where now - account.meter.last <= Self.closedMilliseconds {
                 _ = place(of: account)
             }
-            report.keys = keys.usage(member: member, now: now)
         }
         let single = Renewable.lease(request.lease)
         let wanted =

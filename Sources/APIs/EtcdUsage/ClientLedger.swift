@@ -24,8 +24,8 @@ package final class ClientLedger {
     private(set) var forgottenAt: Int?
 
     init(bytesMax: Int, exists: @escaping @Sendable (Renewable) -> Bool) {
-        closedMax = max(8, bytesMax / 4 / ClientAccount.memoryBytes)
-        keys = KeySketch(bytesMax: bytesMax / 4)
+        closedMax = max(8, bytesMax / 8 * 3 / ClientAccount.memoryBytes)
+        keys = KeySketch(bytesMax: bytesMax / 8)
         renewals = RenewalTable(bytesMax: bytesMax / 2, exists: exists)
     }
 
@@ -42,19 +42,19 @@ package final class ClientLedger {
         let id = ObjectIdentifier(connection)
         let accounts = open[id] ?? []
         for account in accounts
-        where account.identity.api == api && (credential == nil || credential == account.credential)
+        where account.identity.api == api
+            && (credential == nil
+                ? account.identity.user.isEmpty : credential == account.credential)
         { return account }
         var name = credential == nil ? "" : user()
         let own = accounts.filter { $0.identity.api == api }
         func find() -> ClientAccount? {
-            // The first request of a user is often that for a token.
-            own.first { $0.identity.user == name || $0.identity.user.isEmpty || name.isEmpty }
+            own.first { $0.identity.user == name } ?? own.first(where: \.hasOnlyLoggedIn)
         }
         if accounts.count >= Self.accountsMax, find() == nil { name = "(others)" }
         if let known = find() {
-            if name.isEmpty { return known }
             known.identity.user = name
-            known.credential = credential
+            if !name.isEmpty { known.credential = credential }
             return known
         }
         let identity = ClientAccount.Identity(

@@ -21,9 +21,20 @@ struct KeySketch {
         var rangeEnd: [UInt8] = []
         var isV2 = false
         var isCut = false
-        /// The candidate of a majority vote among the clients, and its lead.
+        /// The candidate of a majority vote among the hosts, and then among its connections.
         var client: ClientAccount?
         var lead = 0
+        var connectionLead = 0
+
+        mutating func vote(for voter: ClientAccount, weight: Int) {
+            let isSameHost = client?.origin == voter.origin
+            lead += isSameHost ? weight : -weight
+            if isSameHost { connectionLead += client === voter ? weight : -weight }
+            guard lead <= 0 || connectionLead < 0 else { return }
+            client = voter
+            lead = abs(lead)
+            connectionLead = isSameHost ? -connectionLead : lead
+        }
     }
 
     private struct Header {
@@ -53,11 +64,7 @@ struct KeySketch {
         headers[set].credits[way] &+= weight
         let place = set * Self.ways + way
         slots[place].meter.add(use, now: now)
-        slots[place].lead += slots[place].client === client ? weight : -weight
-        if slots[place].lead <= 0 {
-            slots[place].client = client
-            slots[place].lead.negate()
-        }
+        slots[place].vote(for: client, weight: weight)
     }
 
     private func find(_ keys: borrowing UsedKeys, _ hash: UInt32, in set: Int) -> Int? {
@@ -104,6 +111,7 @@ struct KeySketch {
             let credit = headers[place / Self.ways].credits[place % Self.ways]
             headers[place / Self.ways].credits[place % Self.ways] = min(credit, weight)
             slots[place].lead = min(slots[place].lead, weight)
+            slots[place].connectionLead = min(slots[place].connectionLead, weight)
         }
     }
 

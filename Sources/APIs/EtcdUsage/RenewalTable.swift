@@ -16,6 +16,8 @@ struct RenewalTable {
         let isGrant: Bool
     }
 
+    /// A longer v2 key is not recorded, because it would displace many others.
+    static let keyBytesMax = 2_048
     /// A slot of a table that is growing, and a part of a closed connection's account.
     private static let entryBytes = 192 + ClientAccount.memoryBytes / retiredDivisor
     /// Up to this fraction of the entries may retain the account of a closed connection.

@@ -39,10 +39,12 @@ struct SizeScan: Sendable {
     private var levels: [(length: Int, bytes: Int64, count: Int64)] = []
     /// The longest of these prefixes.
     private var path: [UInt8] = []
+    /// The text before the number in the last key without slashes, and the sums of such keys.
+    private var word: (text: [UInt8], bytes: Int64, count: Int64) = ([], 0, 0)
     private var isV2 = false
 
     mutating func add(_ key: UnsafeRawBufferPointer, valueBytes: Int, isV2: Bool) {
-        if isV2 != self.isV2 { close(from: 0) }
+        if isV2 != self.isV2 { closeAll() }
         self.isV2 = isV2
         let bytes = Int64(key.count + valueBytes)
         count += 1
@@ -52,9 +54,10 @@ struct SizeScan: Sendable {
         while level < Self.levelsMax {
             let end = RangeEnd.prefixLength(in: key, after: start)
             guard end > start, end <= key.count else { break }
-            let isFolder = key[end - 1] == UInt8(ascii: "/")
-            // Of a key without slashes, the text before a number counts as its prefix.
-            guard isFolder || level == 0 && end < key.count else { break }
+            guard key[end - 1] == UInt8(ascii: "/") else {
+                if level == 0, end < key.count { add(word: key[..<end], bytes: bytes) }
+                break
+            }
             if level >= levels.count || levels[level].length != end
                 || !path[start..<end].elementsEqual(key[start..<end])
             {
@@ -66,8 +69,23 @@ struct SizeScan: Sendable {
             levels[level].count += 1
             level += 1
             start = end
-            if !isFolder { break }
         }
+    }
+
+    private mutating func add(word text: Slice<UnsafeRawBufferPointer>, bytes: Int64) {
+        if !word.text.elementsEqual(text) { beginWord(Array(text)) }
+        word.bytes += bytes
+        word.count += 1
+    }
+
+    private mutating func beginWord(_ text: [UInt8]) {
+        let last = exchange(&word, with: (text, 0, 0))
+        prefixes.add(UsedKeys(Bytes(last.text), isV2: isV2), bytes: last.bytes, count: last.count)
+    }
+
+    private mutating func closeAll() {
+        close(from: 0)
+        beginWord([])
     }
 
     private mutating func close(from level: Int) {
@@ -79,7 +97,7 @@ struct SizeScan: Sendable {
 
     func sizes(limit: Int) -> KeySizes {
         var scan = self
-        scan.close(from: 0)
+        scan.closeAll()
         var sizes = KeySizes()
         sizes.keys = keys.largest(limit)
         sizes.prefixes = scan.prefixes.largest(limit)

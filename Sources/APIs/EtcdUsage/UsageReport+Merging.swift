@@ -72,7 +72,7 @@ extension UsageReport {
                 }
                 guard prefix.isEmpty || renewal.keys.first?.key.prefix(prefix.count) == prefix
                 else { continue }
-                clients[place].leaseCount += 1
+                clients[place].leaseCount &+= 1
                 renewal.keys = renewal.keys.map(\.shortened)
                 if isExample { clients[place].leases.append(renewal) }
             }
@@ -109,8 +109,8 @@ extension Renewal {
     /// The ages from different members are a few milliseconds off. A keep-alive often follows its
     /// grant sooner than that.
     fileprivate func isLater(than other: Renewal) -> Bool {
-        ageMilliseconds + (isGrant ? 1_000 : 0) < other.ageMilliseconds
-            + (other.isGrant ? 1_000 : 0)
+        ageMilliseconds &+ (isGrant ? 1_000 : 0) < other.ageMilliseconds
+            &+ (other.isGrant ? 1_000 : 0)
     }
 }
 

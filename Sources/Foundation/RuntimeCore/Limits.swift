@@ -66,7 +66,7 @@ package enum Limits {
     package static let backupPartBytesMax = 8 << 20
     /// The most memory for the times of revisions, which lasts for 28 hours of continuous writes.
     package static let timelineBytesMax = 6_400_000
-    /// The memory for what clients do: enough to know who renews about 130 000 leases.
+    /// The memory for what clients do: enough to know who renews 100 000 leases.
     package static let usageBytesMax = 64 << 20
     /// The most bytes of the spare output buffers of all event loops together.
     package static let spareBufferBytesMax = 4 << 20

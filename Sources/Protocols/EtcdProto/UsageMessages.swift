@@ -16,6 +16,8 @@ package struct UsageRequest: ProtobufMessage {
     package var isLeasesOnly = false
     /// With `isLeasesOnly`, keeps only this lease, unless it is 0.
     package var lease: Int64 = 0
+    /// Keeps the keys, and no clients.
+    package var isKeysOnly = false
     /// Between members: the member that asks, and the number by which it confirms that.
     package var asker: UInt64 = 0
     package var nonce: UInt64 = 0
@@ -30,6 +32,7 @@ package struct UsageRequest: ProtobufMessage {
         visitor.field(5, "lease", &lease)
         visitor.field(6, "asker", &asker)
         visitor.field(7, "nonce", &nonce)
+        visitor.field(8, "keys_only", &isKeysOnly)
     }
 }
 

@@ -21,7 +21,7 @@ package struct MemberSurvey: Sendable {
     private let metrics: (earlier: [UInt8], latest: [UInt8])
     private let certificateFiles: [String]
     private let unixSeconds: Int
-    /// The busiest keys of the local member.
+    /// The busiest keys of all members.
     package var usage: UsageReport?
 
     /// - Parameters:

@@ -3,6 +3,7 @@
 import EtcdHTTPServer
 import EtcdProto
 import NIOCore
+import NIOEmbedded
 import RuntimeCore
 import TestSupport
 import Testing
@@ -54,7 +55,8 @@ struct UsageTests {
     func sketch(seed: UInt64) throws {
         var random = RandomSource(seed: seed)
         var sketch = KeySketch(bytesMax: 64 << 10)
-        let busy = ledger.client(connection("a:1"))
+        let connections = (0..<50).map { connection("a:\($0)") }
+        let busy = connections.map { ledger.client($0) }
         let flood = ledger.client(connection("b:1"), .v2)
         var counts: [Bytes: Int64] = [:]
         for _ in 0..<20_000 {
@@ -63,7 +65,7 @@ struct UsageTests {
             counts[key, default: 0] += 1
             sketch.add(
                 Use(bytes: kind == 0 ? 1 << 20 : 50), of: UsedKeys(key),
-                by: kind < 10 && !random.oneIn(5) ? busy : flood, now: 1)
+                by: kind < 10 && !random.oneIn(5) ? busy[random.below(50)] : flood, now: 1)
         }
         let usage = sketch.usage(member: "m", now: 1)
         #expect(usage.count <= (64 << 10) / KeySketch.slotBytes)
@@ -71,7 +73,7 @@ struct UsageTests {
         for key in [Bytes("large"), Bytes("frequent")] {
             let found = try #require(usage.first { $0.keys?.key == key })
             #expect(found.load?.requests ?? 0 >= (counts[key] ?? 0) * 9 / 10)
-            #expect(found.client?.address == "a:1")
+            #expect(found.client?.address.withoutPort == "a")
         }
         #expect(sketch.usage(member: "m", now: 100_000).isEmpty)
     }
@@ -87,7 +89,7 @@ struct UsageTests {
             ledger.note(.lease(1), by: ledger.client(kept), isGrant: false, now: now + number)
             ledger.close(each, now: now + number)
             #expect(
-                ledger.closed.count * ClientAccount.memoryBytes + ledger.renewals.bytes <= 192 << 10
+                ledger.closed.count * ClientAccount.memoryBytes + ledger.renewals.bytes <= 224 << 10
             )
         }
         let report = ledger.report(UsageRequest(), member: "m", now: now + 3_000)
@@ -102,9 +104,12 @@ struct UsageTests {
         let proxy = connection("a:1")
         let login = ledger.client(proxy)
         #expect(ledger.client(proxy, user: "ann") === login && login.identity.user == "ann")
+        let guest = ledger.client(proxy)
+        guest.renewed(lease: 1, at: .now())
         let users = (0..<100).map { ledger.client(proxy, user: "u\($0)").identity.user }
-        #expect(users.prefix(15).elementsEqual((0..<15).map { "u\($0)" }))
-        #expect(Set(users.dropFirst(15)) == ["(others)"])
+        #expect(users.prefix(14).elementsEqual((0..<14).map { "u\($0)" }))
+        #expect(Set(users.dropFirst(14)) == ["(others)"])
+        #expect(ledger.client(proxy) === guest && guest.identity.user.isEmpty)
     }
 
     @Test("closed connections of a host become one client, which leaves after five minutes")
@@ -159,11 +164,14 @@ struct UsageTests {
                 ["a", "ab", "b-", "c", "d.e"][random.below(5)]
             }
             values["/" + parts.joined(separator: "/")] = random.below(1 << 30)
+            values["job\(random.below(200))" + (random.oneIn(2) ? "/x" : "")] = random.below(
+                1 << 30)
         }
         var scan = SizeScan()
         var prefixes: [String: Int64] = [:]
         for (key, size) in values.sorted(by: { Bytes($0.key) < Bytes($1.key) }) {
             Bytes(key).withUnsafeBytes { scan.add($0, valueBytes: size, isV2: false) }
+            if !key.contains("/") { prefixes["job", default: 0] += Int64(key.count + size) }
             for slash in key.indices.dropFirst().filter({ key[$0] == "/" }).prefix(3) {
                 prefixes[String(key[...slash]), default: 0] += Int64(key.count + size)
             }
@@ -173,5 +181,29 @@ struct UsageTests {
         #expect(sizes.keys.map(\.bytes) == Array(keys.sorted(by: >).prefix(40)))
         #expect(sizes.prefixes.map(\.bytes) == Array(prefixes.values.sorted(by: >).prefix(40)))
         #expect(sizes.prefixes.allSatisfy { prefixes[$0.keys?.key.text ?? ""] == $0.bytes })
+    }
+}
+
+@Suite("Gate of surveys", .oneAtATime)
+struct SurveyGateTests {
+    @Test("a place is free when its ticket is released, and few may wait")
+    func places() {
+        let loop = EmbeddedEventLoop()
+        let gate = SurveyGate(places: 2)
+        var tickets: [SurveyGate.Ticket] = []
+        var refused = 0
+        for _ in 0..<70 {
+            gate.enter(on: loop).assumeIsolated().whenSuccess { ticket in
+                if let ticket { tickets.append(ticket) } else { refused += 1 }
+            }
+        }
+        var served = 0
+        while !tickets.isEmpty {
+            #expect(tickets.count <= 2)
+            _ = exchange(&tickets, with: [])
+            loop.run()
+            served += 2
+        }
+        #expect(refused == 4 && served == 66)
     }
 }

@@ -125,7 +125,7 @@ def test_visit_of_etcd(closing, name):
     before = stamps(first)[:6]
 
     visited.terminate()
-    visited.binary = release.etcd
+    visited.binary, visited.has_v2 = release.etcd, etcd.has_v2
     visited.start().wait_ready()
     ctl(first, "put", "/team/k", "applied by etcd")
     revision = ctl_json(visited, "get", "/team/k")["header"]["revision"]

@@ -40,6 +40,12 @@ def history(member, key, *flags):
     return json.loads(ctl(member, "history", key, "-w", "json", *flags).stdout)["events"]
 
 
+def without_author(member, text, count):
+    """Removes the author, which ends this many lines unless the member runs etcd."""
+    assert text.count(" (by 127.0.0.1)\n") == (count if member.binary == harness.OURS else 0), text
+    return text.replace(" (by 127.0.0.1)\n", "\n")
+
+
 def timed_put(member, client, key, value):
     """Writes until the member knows the time of the write, and returns the revision and that time."""
     def attempt():
@@ -64,7 +70,7 @@ def test_history(either):
             ("PUT", 2), ("PUT", 3), ("DELETE", 4)]
         assert history(either, "never") == []
         client.put("k", "three")
-        lines = ctl(either, "history", "k").stdout.splitlines()
+        lines = without_author(either, ctl(either, "history", "k").stdout, 4).splitlines()
         assert [line.split()[-1] for line in lines] == [
             "PUT", "one", "PUT", "two", "DELETE", "PUT", "three"]
         assert '"three"' in ctl(either, "history", "k", "-w", "table").stdout
@@ -89,8 +95,8 @@ def test_history_with_a_deletion_at_the_compaction(start):
 
 
 def test_times_survive_a_restart_but_no_restore(start, tmp_path):
-    """A restore keeps the times of its backup. Later ones are gone, even if the member's own observations are copied
-    into the restored data directory."""
+    """A restore keeps the times of its backup. A revision that is used again has its new time, even if the old
+    observations are copied into the restored data directory."""
     member = start()
     with Client(member.client) as client:
         _, time = timed_put(member, client, "k", "v")
@@ -108,15 +114,20 @@ def test_times_survive_a_restart_but_no_restore(start, tmp_path):
     shutil.copy(tmp_path / "times", f"{member.data_dir}/member")
     member.start().wait_ready()
     assert history(member, "k")[-1]["time"] == time
-    assert "cannot" in ctl(member, "history", "later", "--since", later).stderr
+    with Client(member.client) as client:
+        client.put("later", "after the restore")
+        assert history(member, "later")[-1]["time"] > later
+        client.delete("later")
     assert_recovered([member], {"later": None})
 
 
 @pytest.mark.long
-def test_follower_has_no_times_while_it_is_paused():
-    with harness.Cluster() as cluster:
-        follower, other = cluster.followers()
-        with Client(other.client) as client:
+def test_follower_has_no_times_while_it_is_paused(reference):
+    """The writes go through etcd, so they have no stamps."""
+    with harness.Cluster(binaries=[None, None, reference]) as cluster:
+        *ours, etcd = cluster.members
+        follower, other = sorted(ours, key=harness.Member.is_leader)
+        with Client(etcd.client) as client:
             timed_put(follower, client, "k", "before")
             follower.pause()
             end = clock.monotonic() + 6
@@ -245,7 +256,7 @@ def test_undo(either):
         client.put("/p/same", "old", lease=lease)
         client.put("/p/changed", "other", lease=lease)
         client.put("/p/live", "service")
-        assert f"PUT with lease {lease:x}\n" in ctl(either, "history", "/p/same").stdout
+        assert f"PUT with lease {lease:016x}\n" in without_author(either, ctl(either, "history", "/p/same").stdout, 2)
         assert 'with a lease: "/p/same"' in ctl(either, "history", "--prefix", "/p/").stdout
         assert undo(either, "/p/", "--to", old, "--yes").stdout.splitlines()[1:] == [
             '# "/p/changed" loses its lease or TTL for good.', *patch("p/changed", "other", "old"),
@@ -382,7 +393,8 @@ def test_history_of_a_prefix(either):
 
         def listed(*flags):
             result = ctl(either, "history", "--prefix", "/p/", *flags)
-            return [re.sub(r" \S+", "", line, count=1) for line in result.stdout.splitlines()], result.stderr
+            lines = without_author(either, result.stdout, result.stdout.count("\n")).splitlines()
+            return [re.sub(r" \S+", "", line, count=1) for line in lines], result.stderr
         lines, hint = listed()
         assert lines[:3] + lines[-2:] == [
             '2 1 key created: "/p/a"', '3 1 key changed: "/p/a"',

@@ -1,6 +1,5 @@
 //  The times of revisions: gaps, wrong clocks, and the file.
 
-import EtcdProto
 import EtcdReplica
 import RuntimeCore
 import TestSupport
@@ -133,6 +132,6 @@ struct TimelineTests {
         let file = try disk.open("/times", .readWrite, permissions: 0o600)
         try file.write([0xFF], at: try file.size() - 16)
         file.close()
-        #expect(open().latest == RevisionTime(revision: 118, time: 118_000))
+        #expect(open().latest == Timeline.Mark(revision: 118, time: 118_000))
     }
 }

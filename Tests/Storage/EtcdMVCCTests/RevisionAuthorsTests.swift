@@ -88,5 +88,21 @@ struct RevisionAuthorsTests {
             #expect(reader.lastRevision(at: time, in: 1...400) == min(400, time / 10 * 2 + 1))
         }
         #expect(reader.lastRevision(at: 9_999, in: 7...9) == 9)
+        #expect(reader.verifiedRevision(at: 1_275, in: 1...400) == 255)
+        #expect(reader.verifiedRevision(at: 5, in: 1...400) == nil)
+    }
+
+    @Test("a time selects nothing after a clock was wrong", arguments: [3_600_000, -3_600_000])
+    func wrongClock(error: Int64) throws {
+        let fixture = try StoreFixture()
+        let authors = attach(to: fixture)
+        for revision: Int64 in 2...400 {
+            let time = 10_000_000 + revision * 1_000 + (revision == 300 ? error : 0)
+            authors.record(Stamp(time: time, author: Author()), of: revision, in: fixture.backend)
+        }
+        var reader = authors.reader
+        #expect(reader.verifiedRevision(at: 10_250_000, in: 1...400) == nil)
+        #expect(reader.verifiedRevision(at: 10_350_000, in: 1...400) == nil)
+        #expect(reader.verifiedRevision(at: 10_250_000, in: 1...299) == 250)
     }
 }

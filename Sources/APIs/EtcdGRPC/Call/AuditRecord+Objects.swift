@@ -36,7 +36,10 @@ extension AuditRecord {
             set("deleted", "\(delete.deleted)")
             setRevision(delete.header)
         case let grant as LeaseGrantResponse: setLease(grant.id)
-        case let renewal as LeaseKeepAliveResponse where renewal.ttl <= 0: isRenewal = false
+        case let renewal as LeaseKeepAliveResponse where renewal.ttl <= 0:
+            // The record may already be that of a later keep-alive.
+            let lease = Bytes(LeaseText.text(renewal.id))
+            if details.contains(where: { $0.value == lease }) { isRenewal = false }
         case let revoke as LeaseRevokeResponse: setRevision(revoke.header)
         case let add as MemberAddResponse: setMember(add.member?.id ?? 0)
         default: break

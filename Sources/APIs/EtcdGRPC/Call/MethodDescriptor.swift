@@ -4,6 +4,7 @@
 import EtcdNet
 package import EtcdProto
 import EtcdRequestDispatch
+import EtcdUsage
 import NIOCore
 import Protobuf
 import RuntimeCore
@@ -185,6 +186,7 @@ struct IncomingCall {
     }
 
     func reject(_ status: GRPCStatus) {
+        transport.account?.count(Use(bytes: 0), at: .now())
         audit?.note(status)
         trace?.end(status)
         transport.fail(status)

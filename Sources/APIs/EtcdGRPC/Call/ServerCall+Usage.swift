@@ -1,8 +1,10 @@
 //  Counts the requests and bytes of a call for its client and its keys (Usage.md).
 
+import EtcdAuth
 import EtcdHTTPServer
 import EtcdProto
 package import EtcdRequests
+import EtcdStateMachine
 package import EtcdUsage
 import NIOCore
 import RuntimeCore
@@ -47,11 +49,11 @@ extension ServerCall {
 /// Finds the accounts of calls. Shared by all event loops.
 package struct CallAccounts: Sendable {
     private let ledgers: ClientLedgers
-    private let access: AccessControl
+    private let handler: RequestHandler
 
-    package init(_ ledgers: ClientLedgers, access: AccessControl) {
+    package init(_ ledgers: ClientLedgers, handler: RequestHandler) {
         self.ledgers = ledgers
-        self.access = access
+        self.handler = handler
     }
 
     func account(
@@ -59,7 +61,8 @@ package struct CallAccounts: Sendable {
     ) -> ClientAccount? {
         ledgers.ledger(of: loop)?.account(
             of: metadata.connection, api: api,
-            credential: metadata.token ?? metadata.connection.commonName,
-            user: { access.userName(metadata.context) }, agent: agent)
+            credential: handler.v3.auth.isEnabled
+                ? metadata.token ?? metadata.context.commonName : nil,
+            user: { handler.access.userName(metadata.context) }, agent: agent)
     }
 }

@@ -1,5 +1,6 @@
 //  The History service, which etcd does not have: the times and the authors of revisions.
 
+import EtcdAuth
 import EtcdMVCC
 import EtcdMembership
 import EtcdNet
@@ -58,12 +59,12 @@ package struct HistoryService: Sendable {
 
     /// Responds as soon as the timeline has the revisions and times for which it is needed.
     private func awaitTimeline(_ entries: [RevisionTime], _ call: ServerCall<RevisionTimes>) {
-        let latest = timeline.latest ?? RevisionTime()
+        let latest = timeline.latest
         var stamps = handler.v3.authors.reader
         let newest = entries.map(\.revision).max() ?? 0
         guard
-            entries.contains(where: { $0.time > latest.time })
-                || newest > latest.revision && stamps.stamp(of: newest) == nil
+            entries.contains(where: { $0.time > latest?.time ?? 0 })
+                || newest > latest?.revision ?? 0 && stamps.stamp(of: newest) == nil
         else { return respond(entries, call) }
         call.eventLoop.assumeIsolated().scheduleTask(
             in: .milliseconds(2 * Timeline.intervalMilliseconds)
@@ -91,7 +92,8 @@ package struct HistoryService: Sendable {
         var entries = entries
         for (place, entry) in entries.enumerated() {
             guard entry.revision > 0 else {
-                entries[place].revision = try revision(at: entry.time, &stamps)
+                entries[place].revision = try revision(
+                    at: entry.time, &stamps, isAlone: entries.count == 1)
                 continue
             }
             let stamp = stamps.stamp(of: entry.revision)
@@ -109,30 +111,36 @@ package struct HistoryService: Sendable {
     }
 
     private func mayRead(_ revision: Int64, _ context: CallContext) -> Bool {
-        handler.v3.reader.hasKey(at: revision) { key in
-            handler.access.denial(.watch(key: key, end: .empty), context) == nil
+        let anyKey = Requirement.keys { checks in
+            let isReadable = handler.v3.reader.hasKey(at: revision) {
+                checks.rejection(.read, ofKeys: CollectionOfOne($0)) == nil
+            }
+            return isReadable ? nil : .permissionDenied
         }
+        return handler.access.denial(anyKey, context) == nil
     }
 
     /// Returns the revision that was the newest one at `time`. The stamps decide, but only within
     /// what this member has observed, because they come from the clocks of all members.
-    private func revision(at time: Int64, _ stamps: inout RevisionAuthors.Reader)
+    ///
+    /// - Parameter isAlone: whether the request has no other entry. Only then are all later stamps
+    ///   read for a time that this member has not observed.
+    private func revision(at time: Int64, _ stamps: inout RevisionAuthors.Reader, isAlone: Bool)
         throws(Timeline.Unknown) -> Int64
     {
-        let latest = timeline.latest ?? RevisionTime()
+        let latest = timeline.latest?.time ?? 0
         do throws(Timeline.Unknown) {
             let seen = try timeline.revision(at: time)
-            let later = try? timeline.revision(at: min(latest.time, time + Self.applyMilliseconds))
+            let later = try? timeline.revision(at: min(latest, time + Self.applyMilliseconds))
             let found = stamps.lastRevision(at: time, in: seen...max(seen, later ?? seen))
             return stamps.stamp(of: found) == nil ? seen : found
         } catch {
             let reader = handler.v3.reader
             let current = reader.currentRevision
             let oldest = min(current, max(1, reader.compactRevision))
-            let found = stamps.lastRevision(at: time, in: oldest...current)
             // A member that is cut off lacks the revisions after its newest one.
-            guard let stamp = stamps.stamp(of: found), stamp.time <= time,
-                found < current || latest.time >= time
+            guard isAlone, let found = stamps.verifiedRevision(at: time, in: oldest...current),
+                found < current || latest >= time
             else { throw error }
             return found
         }

@@ -4,6 +4,7 @@ import EtcdMembership
 import EtcdNet
 import EtcdProto
 package import EtcdRequests
+import EtcdStateMachine
 package import EtcdUsage
 import NIOCore
 import RuntimeCore
@@ -15,6 +16,9 @@ package struct UsageService: Sendable {
     private let handler: RequestHandler
     private let survey: UsageSurvey
     private let peers: any PeerUsageSource
+    private let rootGate = SurveyGate(places: 4)
+    /// Other users cannot keep root waiting.
+    private let userGate = SurveyGate(places: 1)
 
     package init(_ handler: RequestHandler, survey: UsageSurvey, peers: any PeerUsageSource) {
         self.handler = handler
@@ -40,38 +44,49 @@ package struct UsageService: Sendable {
             return call.fail(
                 GRPCStatus(.invalidArgument, "the prefix exceeds \(Self.prefixBytesMax) bytes"))
         }
-        respond(to: call, request) { reports, _ in survey.clients(request, in: reports) }
+        respond(to: call, request, gate: rootGate) { reports, _ in
+            survey.clients(request, in: reports)
+        }
     }
 
     @Sendable private func top(_ request: TopRequest, _ call: ServerCall<UsageReport>) {
-        respond(to: call, UsageRequest()) { reports, _ in survey.top(request, in: reports) }
+        respond(to: call, UsageRequest(), gate: rootGate) { reports, _ in
+            survey.top(request, in: reports)
+        }
     }
 
     @Sendable private func leases(_ search: LeaseSearch, _ call: ServerCall<OwnedLeases>) {
-        var request = UsageRequest()
-        request.isLeasesOnly = true
-        request.lease = search.id
-        call.catchUp(on: handler, isLocal: true) { [request] in
+        call.catchUp(on: handler, isLocal: true) {
             call.verifyV2Token(on: handler) {
-                respond(to: call, request) { survey.leases(search, in: $0, $1) }
+                var request = UsageRequest()
+                request.isLeasesOnly = true
+                request.lease = search.id
+                let isRoot = handler.access.denial(.clients, call.context) == nil
+                // Other users get no owner, and need the reports only to find their own leases.
+                if !isRoot, search.id != 0 {
+                    return call.respond(survey.leases(search, in: [], call.context))
+                }
+                respond(to: call, request, gate: isRoot ? rootGate : userGate) {
+                    survey.leases(search, in: $0, $1)
+                }
             }
         }
     }
 
     /// Collects the reports of all members, and evaluates them in the background.
     private func respond<Response>(
-        to call: ServerCall<Response>, _ request: UsageRequest,
+        to call: ServerCall<Response>, _ request: UsageRequest, gate: SurveyGate,
         _ evaluate: @escaping @Sendable ([UsageReport], CallContext) -> Response
     ) {
-        // The reports grow with the clients and so with their budget. Few surveys run at once.
-        let bytes = min(call.memory.budget.limit / 8, 64 << 20)
-        call.withMemory(bytes, .responses) {
+        gate.enter(on: call.eventLoop).assumeIsolated().whenSuccess { ticket in
+            guard call.isOpen else { return }
+            guard let ticket else { return call.fail(.tooManyRequests) }
             survey.reports(request, peers: peers, on: call.eventLoop).assumeIsolated().whenComplete
             { result in
                 guard call.isOpen else { return }
                 guard case .success(let reports) = result else { return call.fail(.memberStops) }
-                call.readInBackground(on: handler.reads.longReads) {
-                    evaluate(reports, $0)
+                call.readInBackground(on: handler.reads.longReads) { context in
+                    withExtendedLifetime(ticket) { evaluate(reports, context) }
                 } then: {
                     call.respond($0)
                 }

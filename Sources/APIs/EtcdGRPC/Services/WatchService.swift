@@ -177,7 +177,8 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver, Watc
         _ request: WatchCreateRequest, _ handle: WatchStreamHandle, _ rejection: ServerError?
     ) -> Bool {
         spans?.requested(request)
-        let keys = NamedKeys(request.key, rangeEnd: request.rangeEnd)
+        // The copies do not retain the request.
+        let keys = NamedKeys(Bytes(request.key.array), rangeEnd: Bytes(request.rangeEnd.array))
         permissions.requested(rejection == nil ? keys : nil, handler, call.context)
         guard let rejection else { return handle.create(request) }
         call.logIfDenied(GRPCStatus(rejection))

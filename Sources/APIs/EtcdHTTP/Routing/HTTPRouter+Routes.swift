@@ -23,7 +23,7 @@ extension HTTPRouter {
         switch RequestPath.resolve(head.target, redirects: head.method != "CONNECT") {
         case .clean(let path, let query):
             let arrived = exchange(path, query)
-            if admission.admits(arrived) { serve(arrived, body) }
+            if admission.admits(arrived) { serve(arrived, body) } else { countIfV2(arrived) }
         case .redirect(let location, let link):
             redirect(exchange(.empty, .empty), to: location, link: link)
         case .malformed:
@@ -39,9 +39,7 @@ extension HTTPRouter {
             serveKeys(exchange, body)
             return
         }
-        if surface == .clients, path.prefix(4) == Bytes("/v2/") {
-            V2Usage(exchange, in: keys.ledgers)
-        }
+        countIfV2(exchange)
         if surface == .clients, settings.servesV2, path.prefix(8) == HTTPRouter.authPath,
             path.count > 8, path[8] == UInt8(ascii: "/"),
             auth.serve(exchange, path: path.dropFirst(8), body: bytes(of: body))
@@ -61,6 +59,12 @@ extension HTTPRouter {
             return members.serve(exchange, name: name, body: bytes(of: body))
         }
         exchange.respondNotFound()
+    }
+
+    /// Counts a request for its client, unless it reaches `V2KeysHandler`, which knows more.
+    private func countIfV2(_ exchange: Exchange) {
+        guard surface == .clients, exchange.path.prefix(4) == Bytes("/v2/") else { return }
+        V2Usage(exchange, in: keys.ledgers)
     }
 
     private func serveKeys(_ exchange: Exchange, _ body: ByteBuffer) {

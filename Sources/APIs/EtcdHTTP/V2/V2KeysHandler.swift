@@ -60,6 +60,7 @@ final class V2KeysHandler: Sendable {
                 parameters: V2Parameters(form: form, query: exchange.query),
                 now: { handler.clock.now().wall })
         } catch {
+            V2Usage(exchange, in: ledgers)
             responses.respond(exchange.client, error: error)
             return
         }
@@ -122,6 +123,7 @@ final class V2KeysHandler: Sendable {
 
     /// Rejects a request whose body is not a valid form.
     func reject(_ exchange: Exchange, form reason: String) {
+        V2Usage(exchange, in: ledgers)
         responses.respond(exchange.client, error: V2Error(.invalidForm, cause: reason))
     }
 

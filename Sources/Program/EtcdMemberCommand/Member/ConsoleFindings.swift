@@ -25,6 +25,7 @@ struct ConsoleFindings: FindingsSource {
     let handler: RequestHandler
     let peers: any PeerStatusSource
     let usage: UsageSurvey
+    let peerUsage: PeerUsage
     let metrics: any MetricsSource
     let config: ServerConfig
     /// The threads that render and parse the metrics, and read the certificates.
@@ -38,7 +39,9 @@ struct ConsoleFindings: FindingsSource {
         return loop.flatScheduleTask(in: .seconds(MemberSurvey.windowSeconds)) {
             let samples = earlier.and(sample(on: loop))
             let cluster = peers.conditions(ofAllKnownTo: handler, on: loop).and(read)
-            let reports = usage.ownReports(UsageRequest(), on: loop)
+            var request = UsageRequest()
+            request.isKeysOnly = true
+            let reports = usage.reports(request, peers: peerUsage, on: loop)
             return cluster.and(samples.and(reports)).flatMap { cluster, own in
                 background.runIfActive(eventLoop: loop) {
                     var survey = makeSurvey(cluster.0, hasQuorum: cluster.1, metrics: own.0)

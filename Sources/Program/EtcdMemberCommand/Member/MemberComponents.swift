@@ -150,7 +150,9 @@ struct MemberComponents: Sendable {
         let limits = RequestLimits(config, now: clock.monotonic())
         let usage = UsageSurvey(
             handler, loops: loops.clients.all, bytesMax: AvailableMemory.shares().usageBytes)
-        peerUsage = PeerUsage(usage, handler: handler, queries: queries)
+        peerUsage = PeerUsage(
+            usage, handler: handler, queries: queries,
+            peers: TransportConnectivity(transport: transport))
         let methods = MethodRegistry(
             V3Services.methods(
                 handler, relay: relay, background: threads.background, health: health)
@@ -165,7 +167,7 @@ struct MemberComponents: Sendable {
                 logger: logger, reportsAll: { log.isDebugging },
                 timeText: TimestampText.microseconds),
             background: threads.responses, tracer: tracer,
-            accounts: CallAccounts(usage.ledgers, access: handler.access))
+            accounts: CallAccounts(usage.ledgers, handler: handler))
         fileChecks = FileChecks(config: config, handler: handler)
         handshakeCheck = PeerHandshakeCheck(
             handler: handler, transport: transport, queries: admission.queries, logger: logger)
@@ -199,7 +201,8 @@ struct MemberComponents: Sendable {
             services.console = ConsoleSettings(
                 allowsChanges: config.console == .readWrite, peers: relay,
                 findings: ConsoleFindings(
-                    handler: handler, peers: relay, usage: usage, metrics: services.metrics,
+                    handler: handler, peers: relay, usage: usage, peerUsage: peerUsage,
+                    metrics: services.metrics,
                     config: config,
                     background: threads.background))
         }

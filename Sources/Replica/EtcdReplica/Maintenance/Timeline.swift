@@ -1,6 +1,6 @@
 //  Records when a member has seen each revision (MVCCAndWatch.md). This is not replicated state.
 
-package import EtcdProto
+import EtcdProto
 package import RuntimeCore
 
 /// A mapping between wall-clock times and revisions, built from regular observations of the newest
@@ -25,10 +25,23 @@ package final class Timeline: Sendable {
         package let reason: String
     }
 
+    /// An observation: a revision, and a time at which it was the newest one.
+    package struct Mark: Sendable, Hashable {
+        package let revision: Int64
+        package let time: Int64
+
+        package init(revision: Int64 = 0, time: Int64 = 0) {
+            self.revision = revision
+            self.time = time
+        }
+
+        fileprivate var text: String { RevisionTime(revision: revision, time: time).text }
+    }
+
     private struct State {
         /// The observations, with non-decreasing times and revisions. Only the first and the last
         /// observation of each revision are kept.
-        var marks: [RevisionTime] = []
+        var marks: [Mark] = []
         /// The difference between the wall clock and the monotonic one at the last observation.
         var clockOffset: Int64?
         /// How many marks, counted from the oldest, are in the file with their current values.
@@ -42,7 +55,7 @@ package final class Timeline: Sendable {
         var hasHadFile = false
 
         /// Adds a mark. If there are `limit` marks, discards the oldest quarter first.
-        mutating func append(_ mark: RevisionTime, limit: Int) {
+        mutating func append(_ mark: Mark, limit: Int) {
             if marks.count >= limit {
                 marks.removeFirst(limit / 4)
                 savedCount = 0
@@ -72,7 +85,7 @@ package final class Timeline: Sendable {
             let partBytes = Self.partRecords * Self.recordBytes
             while let part = try? file.read(at: count * Self.recordBytes, count: partBytes) {
                 state.hasHadFile = state.hasHadFile || !part.isEmpty
-                let last = state.marks.last ?? RevisionTime()
+                let last = state.marks.last ?? Mark()
                 let marks = part.withUnsafeBytes { Timeline.marks(in: $0, after: last) }
                 for mark in marks { state.append(mark, limit: marksMax) }
                 count += marks.count
@@ -91,18 +104,18 @@ package final class Timeline: Sendable {
     ) {
         self.init(
             path: path, in: files,
-            marksMax: memory.timelineBytes / MemoryLayout<RevisionTime>.stride)
+            marksMax: memory.timelineBytes / MemoryLayout<Mark>.stride)
     }
 
-    private static func marks(in file: UnsafeRawBufferPointer, after previous: RevisionTime)
-        -> [RevisionTime]
+    private static func marks(in file: UnsafeRawBufferPointer, after previous: Mark)
+        -> [Mark]
     {
         func number(at offset: Int) -> Int64 {
             Int64(littleEndian: file.loadUnaligned(fromByteOffset: offset, as: Int64.self))
         }
-        var marks: [RevisionTime] = []
+        var marks: [Mark] = []
         for start in stride(from: 0, through: file.count - recordBytes, by: recordBytes) {
-            let mark = RevisionTime(revision: number(at: start), time: number(at: start + 8))
+            let mark = Mark(revision: number(at: start), time: number(at: start + 8))
             let content = UnsafeRawBufferPointer(rebasing: file[start..<start + 16])
             let last = marks.last ?? previous
             guard number(at: start + 16) == Int64(CRC32C.extend(0, with: content)),
@@ -113,7 +126,7 @@ package final class Timeline: Sendable {
         return marks
     }
 
-    private static func record(_ mark: RevisionTime) -> [UInt8] {
+    private static func record(_ mark: Mark) -> [UInt8] {
         func bytes(_ number: Int64) -> [UInt8] {
             withUnsafeBytes(of: number.littleEndian) { Array($0) }
         }
@@ -141,7 +154,7 @@ package final class Timeline: Sendable {
                 }
             }
             state.clockOffset = offset
-            let mark = RevisionTime(
+            let mark = Mark(
                 revision: revision, time: max(time, state.marks.last?.time ?? 0))
             if state.marks.dropLast().last?.revision == revision {
                 state.marks.removeLast()
@@ -162,7 +175,7 @@ package final class Timeline: Sendable {
 
     /// Returns whether there may be more to save.
     private func savePart() throws(FileError) -> Bool {
-        let work = state.withLock { state -> (start: Int, marks: [RevisionTime])? in
+        let work = state.withLock { state -> (start: Int, marks: [Mark])? in
             if state.isSaving || state.savedCount == state.marks.count { return nil }
             let start = state.savedCount
             state.isSaving = true
@@ -197,10 +210,10 @@ package final class Timeline: Sendable {
     // MARK: Queries
 
     /// The last observation.
-    package var latest: RevisionTime? { state.withLock { $0.marks.last } }
+    package var latest: Mark? { state.withLock { $0.marks.last } }
 
     /// The first observation of the last revision.
-    package var lastChange: RevisionTime? {
+    package var lastChange: Mark? {
         latest.flatMap { last in neighbors { $0.revision >= last.revision }.after }
     }
 
@@ -235,9 +248,9 @@ package final class Timeline: Sendable {
 
     /// Returns the last mark that does not meet the condition, and the first one that does.
     private func neighbors(
-        _ isAfter: (RevisionTime) -> Bool
-    ) -> (before: RevisionTime?, after: RevisionTime?) {
-        state.withLock { state -> (before: RevisionTime?, after: RevisionTime?) in
+        _ isAfter: (Mark) -> Bool
+    ) -> (before: Mark?, after: Mark?) {
+        state.withLock { state -> (before: Mark?, after: Mark?) in
             var low = 0
             var high = state.marks.count
             while low < high {

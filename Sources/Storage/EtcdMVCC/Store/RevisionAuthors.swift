@@ -12,6 +12,8 @@ package import RuntimeCore
 package final class RevisionAuthors: Sendable {
     package static let bucket = Bucket(name: Bytes("authors"), number: 11, isSequential: true)
     static let blockRevisions: Int64 = 128
+    /// How much later than a following revision's stamp a stamp can be if all clocks agree.
+    private static let disorderMilliseconds: Int64 = 10_000
     /// The key of the last compaction that has also removed stamps. It sorts after all blocks.
     private static let compactionKey = Bytes("compacted")
 
@@ -51,6 +53,25 @@ package final class RevisionAuthors: Sendable {
                 if stamp(of: middle)?.time ?? 0 > time { high = middle - 1 } else { low = middle }
             }
             return low
+        }
+
+        /// Returns the revision before the first one that is stamped later than `time`. Reads all
+        /// later stamps and some earlier ones. Returns `nil` if they show that clocks differed or
+        /// were set back, or if a stamp beside that moment is missing.
+        package mutating func verifiedRevision(at time: Int64, in range: ClosedRange<Int64>)
+            -> Int64?
+        {
+            var found = range.upperBound
+            var earliest = Int64.max - disorderMilliseconds
+            var earlierCount: Int64 = 0
+            for revision in range.reversed() {
+                guard let stamped = stamp(of: revision)?.time else { continue }
+                if stamped > earliest + disorderMilliseconds { return nil }
+                earliest = min(earliest, stamped)
+                if stamped > time { found = revision - 1 } else { earlierCount += 1 }
+                if earlierCount == blockRevisions { break }
+            }
+            return range.contains(found) && stamp(of: found) != nil ? found : nil
         }
     }
 

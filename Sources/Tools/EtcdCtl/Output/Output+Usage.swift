@@ -98,12 +98,14 @@ extension Output {
         let rows = keys.map { usage -> [String] in
             let load = usage.load ?? Load()
             return [
-                load.throughputText, load.rateText, "\(load.requests - usage.writes)",
+                load.throughputText, load.rateText, SizeText.text(Int(load.bytes)),
+                "\(load.requests - usage.writes)",
                 "\(usage.writes)", usage.keys?.text ?? "", usage.client?.text ?? "",
             ]
         }
         return Table(
-            headings: ["bytes/s", "requests/s", "reads", "writes", "key", "client"], rows: rows)
+            headings: ["bytes/s", "requests/s", "bytes", "reads", "writes", "key", "client"],
+            rows: rows)
     }
 
     private static func table(_ sizes: [KeySize], arePrefixes: Bool) -> Table {

@@ -67,10 +67,8 @@ extension CommandContext {
         } catch {
             // Each member records times by itself, so another member may know this time.
             let endpoints = settings.client.endpoints
-            for endpoint in endpoints where endpoints.count > 1 {
-                guard let member = try? await settings.connect(to: [endpoint]) else { continue }
-                defer { member.close() }
-                if let revision = try? await ask(member) { return revision }
+            if endpoints.count > 1, let found = await firstResult(at: endpoints, ask) {
+                return try found.get()
             }
             guard error.code == .unimplemented else { throw error }
             throw GRPCStatus(.unimplemented, "etcd records no times")

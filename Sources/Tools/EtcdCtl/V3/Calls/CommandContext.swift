@@ -129,19 +129,30 @@ struct CommandContext: Sendable {
             guard error.code == .unimplemented else { throw error }
             let list = try? await cluster.call(MemberListRequest(), until: settings.newDeadline)
             let urls = (list?.members ?? []).flatMap(\.clientURLs).filter(settings.client.permits)
-            var tried: Set<String> = []
-            for url in settings.client.endpoints + urls
-            where tried.insert(settings.client.origin(url)).inserted {
-                guard let member = try? await settings.connect(to: [url]) else { continue }
-                defer { member.close() }
-                do throws(GRPCStatus) {
-                    return try await member.call(request, until: settings.newDeadline)
-                } catch {
-                    if error.isDenied { throw error }
-                }
+            let found = await firstResult(at: settings.client.endpoints + urls) {
+                member async throws(GRPCStatus) in
+                try await member.call(request, until: settings.newDeadline)
             }
-            throw error
+            guard let found else { throw error }
+            return try found.get()
         }
+    }
+
+    /// Asks one endpoint after the other, until one succeeds or denies the permission.
+    func firstResult<Value>(
+        at endpoints: [String], _ ask: (Client) async throws(GRPCStatus) -> Value
+    ) async -> Result<Value, GRPCStatus>? {
+        var tried: Set<String> = []
+        for url in endpoints where tried.insert(settings.client.origin(url)).inserted {
+            guard let member = try? await settings.connect(to: [url]) else { continue }
+            defer { member.close() }
+            do throws(GRPCStatus) {
+                return .success(try await ask(member))
+            } catch {
+                if error.isDenied { return .failure(error) }
+            }
+        }
+        return nil
     }
 }
 
