@@ -44,12 +44,15 @@ package struct TopRequest: ProtobufMessage {
     package var limit: Int64 = 0
     /// Whether to measure the largest keys and prefixes, too.
     package var wantsSizes = false
+    /// Whether to leave out the keys and the clients, so that no other member is asked.
+    package var isSizesOnly = false
 
     package init() {}
 
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "limit", &limit)
         visitor.field(2, "sizes", &wantsSizes)
+        visitor.field(3, "sizes_only", &isSizesOnly)
     }
 }
 

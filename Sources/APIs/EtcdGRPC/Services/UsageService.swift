@@ -50,7 +50,8 @@ package struct UsageService: Sendable {
     }
 
     @Sendable private func top(_ request: TopRequest, _ call: ServerCall<UsageReport>) {
-        respond(to: call, UsageRequest(), gate: rootGate) { reports, _ in
+        respond(to: call, request.isSizesOnly ? nil : UsageRequest(), gate: rootGate) {
+            reports, _ in
             survey.top(request, in: reports)
         }
     }
@@ -63,10 +64,9 @@ package struct UsageService: Sendable {
                 request.lease = search.id
                 let isRoot = handler.access.denial(.clients, call.context) == nil
                 // Other users get no owner, and need the reports only to find their own leases.
-                if !isRoot, search.id != 0 {
-                    return call.respond(survey.leases(search, in: [], call.context))
-                }
-                respond(to: call, request, gate: isRoot ? rootGate : userGate) {
+                let needsReports = isRoot || search.id == 0
+                respond(to: call, needsReports ? request : nil, gate: isRoot ? rootGate : userGate)
+                {
                     survey.leases(search, in: $0, $1)
                 }
             }
@@ -74,15 +74,18 @@ package struct UsageService: Sendable {
     }
 
     /// Collects the reports of all members, and evaluates them in the background.
+    ///
+    /// - Parameter request: `nil` if no reports are needed.
     private func respond<Response>(
-        to call: ServerCall<Response>, _ request: UsageRequest, gate: SurveyGate,
+        to call: ServerCall<Response>, _ request: UsageRequest?, gate: SurveyGate,
         _ evaluate: @escaping @Sendable ([UsageReport], CallContext) -> Response
     ) {
         gate.enter(on: call.eventLoop).assumeIsolated().whenSuccess { ticket in
             guard call.isOpen else { return }
             guard let ticket else { return call.fail(.tooManyRequests) }
-            survey.reports(request, peers: peers, on: call.eventLoop).assumeIsolated().whenComplete
-            { result in
+            let reports = request.map { survey.reports($0, peers: peers, on: call.eventLoop) }
+            (reports ?? call.eventLoop.makeSucceededFuture([])).assumeIsolated().whenComplete {
+                result in
                 guard call.isOpen else { return }
                 guard case .success(let reports) = result else { return call.fail(.memberStops) }
                 call.readInBackground(on: handler.reads.longReads) { context in

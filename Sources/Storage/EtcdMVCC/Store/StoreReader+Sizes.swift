@@ -15,10 +15,10 @@ extension StoreReader {
             range: KeyRange(start: start, end: .unbounded), main: state.revision, limit: .max,
             isDescending: false)
         var lookup = state.view.lookup(in: StoreBuckets.key)
-        var passed = ScannedPages(state.view)
-        var last: [UInt8]?
+        var last: [UInt8] = []
         var revisions: [Revision] = []
-        defer { passed.release() }
+        // The keys lead to the same pages again and again, so these stay mapped until the end.
+        defer { state.view.releaseResidentPages() }
         do throws(MVCCError) {
             try state.visit(keys, into: &revisions, { $0.revision }) { piece throws(MVCCError) in
                 for revision in piece {
@@ -26,10 +26,8 @@ extension StoreReader {
                     let goesOn = place.withUnsafeBytes { record in
                         guard let fields = KeyValueFields(record) else { return true }
                         let key = UnsafeRawBufferPointer(rebasing: record[fields.key])
-                        passed.count(key, record)
-                        if last == nil { last = [] }
-                        last?.removeAll(keepingCapacity: true)
-                        last?.append(contentsOf: key)
+                        last.removeAll(keepingCapacity: true)
+                        last.append(contentsOf: key)
                         return body(key, fields.value.count)
                     }
                     if !goesOn { throw .unavailable }
@@ -38,7 +36,7 @@ extension StoreReader {
             }
             return nil
         } catch {
-            return last.map { Bytes($0 + [0]) } ?? start
+            return last.isEmpty ? start : Bytes(last + [0])
         }
     }
 }

@@ -51,11 +51,12 @@ enum UsageCommands {
             request.limit = Int64(Output.topRows)
             request.wantsSizes = true
             let context = try await CommandContext(invocation)
-            let deadline = context.settings.newDeadline
             var report = try await ask(request, context)
+            let deadline = context.settings.newDeadline
+            request.isSizesOnly = true
             // Each request measures for a second, and the next one continues.
             while report.sizes?.isPartial == true, NIODeadline.now() < deadline {
-                report = try await ask(request, context)
+                report.sizes = try await ask(request, context).sizes
             }
             try context.output.show(top: report)
             if let sizes = report.sizes, sizes.isPartial {
