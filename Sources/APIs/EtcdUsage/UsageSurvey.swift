@@ -129,11 +129,11 @@ package final class UsageSurvey: Sendable {
         for id in ids {
             let keys = lessor.unorderedKeys(of: id)
             let owner = owners[id]?.name
+            let readable = Requirement.keys { $0.rejection(.read, ofKeys: keys) }
             guard
                 seesAll
                     || (keys.isEmpty
-                        ? owner?.user == user
-                        : access.denial(.keys { $0.rejection(.read, ofKeys: keys) }, context) == nil)
+                        ? owner?.user == user : access.denial(readable, context) == nil)
             else { continue }
             if !filter.isEmpty {
                 let names = (found.hasOwners ? owner : nil).map { [$0.user, $0.address, $0.agent] }

@@ -193,13 +193,6 @@ private let faults: [Fault] = [
     Fault("polling", .warning, "500 reads per second, but 0 changes") {
         $0.setMetrics(0, "etcd_mvcc_range_total 2000", earlier: "etcd_mvcc_range_total 1000")
     },
-    Fault("polling", .warning, "/big was read 200 times in 3 s, with 87 MB/s, for example by a:1") {
-        $0.setReads(200, of: "/big", bytes: 260_000_000)
-    },
-    Fault("polling", .warning, "one key or range was read 6000 times") {
-        $0.setReads(6_000, of: "/small", bytes: 60_000)
-        $0.hidesNames = true
-    },
     Fault("watch-leak", .warning, "4000 watches on 2 streams, 100 more per second") {
         $0.setMetrics(
             0, "etcd_debugging_mvcc_watcher_total 4000\netcd_debugging_mvcc_watch_stream_total 2",

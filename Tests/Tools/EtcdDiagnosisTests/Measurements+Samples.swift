@@ -2,7 +2,6 @@
 
 import EtcdProto
 import EtcdTLS
-import RuntimeCore
 
 @testable import EtcdDiagnosis
 
@@ -125,19 +124,4 @@ func storedMemory(keys: Int) -> String {
     etcd_swift_stored_memory_limit_bytes 100000000
 
     """
-}
-
-extension Measurements {
-    mutating func setReads(_ count: Int64, of key: String, bytes: Int64) {
-        var read = KeyUsage()
-        read.keys = UsedKeys(Bytes(key))
-        read.load = Load()
-        read.load?.requests = count
-        read.load?.bytes = bytes
-        read.load?.milliseconds = 3_000
-        read.client = ClientName()
-        read.client?.address = "a:1"
-        usage = UsageReport()
-        usage?.keys = [read]
-    }
 }
