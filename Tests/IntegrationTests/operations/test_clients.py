@@ -49,7 +49,8 @@ def test_large_key_is_polled(three, way):
         modest.put("/config/small", "v")
         read = {
             "range": lambda: client.get("/config/big"),
-            "txn": lambda: client.txn(success=[{"request_range": {"key": f"/config/{key}"}} for key in ("small", "big")]),
+            "txn": lambda: client.txn(success=[{"request_range": {"key": f"/config/{key}"}}
+                                               for key in ("small", "big")]),
             "gateway": lambda: three[1].request("POST", "/v3/kv/range", headers=[("User-Agent", "greedy")],
                                                 json_body={"key": "L2NvbmZpZy9iaWc="}),
             "v2": lambda: v2(three[1], "GET", "/config/big?quorum=true", "greedy"),
@@ -77,7 +78,7 @@ def test_who_watches_and_renews(three):
           v2_watch(third, "/services?wait=true&recursive=true&stream=true", "old-watcher")):
         lease = granter.grant(60, lease=0xab).ID
         granter.put("/services/pay/1", "secret value", lease=lease)
-        assert [each["user_agent"][:7] for each in ctl_json(first, "clients")["clients"] if each["leases"]] == ["granter"]
+        assert [each["leases"] for each in named(ctl_json(first, "clients"), "granter")] == [1]
         with instance.stream("LeaseKeepAlive", {"ID": lease}) as stream:
             assert stream.next().TTL
         for _ in range(20):

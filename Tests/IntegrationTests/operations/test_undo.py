@@ -163,7 +163,7 @@ def test_follower_has_no_times_while_it_cannot_prove_that_it_keeps_up():
 def test_help_lists_our_commands():
     for name in ("ctl", "etcdctl"):
         listed = harness.run([harness.OURS, name, "--help"]).stdout
-        assert all(f"\n  {each} " in listed for each in ("history", "undo", "export", "diff", "import", "clients", "top"))
+        assert all(f"\n  {each} " in listed for each in "history undo export diff import clients top".split())
 
 
 def test_abbreviations_are_unchanged(start, tmp_path):

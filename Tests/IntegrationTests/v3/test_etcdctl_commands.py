@@ -161,8 +161,8 @@ def outputs(program):
     for label, output in found.items():
         for lines in [] if label.startswith("streams") else output[1:]:
             if "Key-value commands" in lines:
-                lines[:] = [each for each in lines if not re.match(" (history|undo|export|diff|import|clients|top) [A-Z]",
-                                                                    each)]
+                own = " (history|undo|export|diff|import|clients|top) [A-Z]"
+                lines[:] = [each for each in lines if not re.match(own, each)]
     return found
 
 
