@@ -95,6 +95,7 @@ package final class GRPCProxy: Sendable {
                 + ForwardedWatch(connections, namespace: namespace, metrics: counters).methods
                 + ForwardedLease(forwarder, namespace: namespace).methods
                 + [directory.method(forwarder), SharedHealth.method(connections)]
+                + forwarder.usageMethods(hasNamespace: !settings.namespace.isEmpty)
                 + forwarder.methods(permissionsChanged: { keys.discardResponses() }),
             memberStatus: AssumedMemberStatus(), dispatchers: dispatchers,
             messages: settings.logsMessages ? MessageLog(logger) : nil)

@@ -38,6 +38,7 @@ package final class ClientAccount {
     var identity: Identity
     let isOpen: Bool
     var meter: LoadMeter
+    var closedCount: Int64 = 0
     /// The token or the name from which the user was last derived.
     var credential: String?
     /// The account that has taken over when the connection closed.

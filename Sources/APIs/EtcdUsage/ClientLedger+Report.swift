@@ -23,6 +23,7 @@ extension ClientLedger {
             row.name = account.name(member: member)
             row.isConnected = account.isOpen
             row.ageMilliseconds = Int64(now - account.meter.first)
+            row.closedCount = account.closedCount
             row.load = account.meter.reading(now: now).load
             places[ObjectIdentifier(account)] = report.clients.count
             report.clients.append(row)

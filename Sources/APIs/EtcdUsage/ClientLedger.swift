@@ -61,7 +61,8 @@ package final class ClientLedger {
             address: connection.remoteAddress.isEmpty ? connection.host : connection.remoteAddress,
             user: name, api: api,
             agent: String(
-                decoding: (agent() ?? "").utf8.prefix(ClientAccount.agentBytesMax), as: UTF8.self))
+                decoding: (agent() ?? "").utf8.prefix(ClientAccount.agentBytesMax), as: UTF8.self
+            ).printable)
         let account = ClientAccount(
             identity, isOpen: true, in: self, now: NIODeadline.now().milliseconds)
         if !name.isEmpty { account.credential = credential }
@@ -81,7 +82,11 @@ package final class ClientLedger {
             if closed[identity] == nil, closed.count >= closedMax { makeRoom(now: now) }
             let sum = closed[identity] ?? ClientAccount(identity, isOpen: false, in: self, now: now)
             closed[identity] = sum
-            if now - sum.meter.last > Self.closedMilliseconds { sum.meter = LoadMeter(now: now) }
+            if now - sum.meter.last > Self.closedMilliseconds {
+                sum.meter = LoadMeter(now: now)
+                sum.closedCount = 0
+            }
+            sum.closedCount += 1
             sum.meter.add(account.meter)
             // A long poll may have waited for hours without a request.
             sum.meter.add(Use(bytes: 0, isRequest: false), now: now)
@@ -125,6 +130,7 @@ package final class ClientLedgers: Sendable {
     private let boxes: [NIOLoopBoundBox<ClientLedger?>]
     private let loopIDs: [ObjectIdentifier]
     private let bytesMax: Int
+    private let start = NIODeadline.now().milliseconds
     let exists: @Sendable (Renewable) -> Bool
 
     /// - Parameter exists: returns whether a lease or a v2 key still exists.
@@ -151,8 +157,10 @@ package final class ClientLedgers: Sendable {
     {
         let reports = boxes.map { box in
             box.eventLoop.submit {
-                box.value?.report(request, member: member, now: NIODeadline.now().milliseconds)
-                    ?? UsageReport()
+                let now = NIODeadline.now().milliseconds
+                var report = box.value?.report(request, member: member, now: now) ?? UsageReport()
+                report.uptimeMilliseconds = Int64(now - self.start + 1)
+                return report
             }
         }
         return EventLoopFuture.whenAllSucceed(reports, on: loop)

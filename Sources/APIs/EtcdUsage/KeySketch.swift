@@ -1,6 +1,7 @@
 //  Finds the busiest keys among any number of keys, in a fixed memory.
 
 import EtcdProto
+import Glibc
 import RuntimeCore
 
 /// A table of the frequent-items algorithm by Misra and Gries, for each set of four slots. A key
@@ -25,8 +26,17 @@ struct KeySketch {
         var client: ClientAccount?
         var lead = 0
         var connectionLead = 0
+        /// One bit for each host, chosen by its hash.
+        var hosts = SIMD4<UInt64>()
+
+        /// Estimates the number of hosts from the bits that none has set.
+        var hostCount: Int64 {
+            let unset = (0..<4).reduce(0) { $0 + (~hosts[$1]).nonzeroBitCount }
+            return Int64((256 * log(256 / max(0.5, Double(unset)))).rounded())
+        }
 
         mutating func vote(for voter: ClientAccount, weight: Int) {
+            hosts[voter.origin >> 6 & 3] |= 1 << UInt64(voter.origin & 63)
             let isSameHost = client?.origin == voter.origin
             lead += isSameHost ? weight : -weight
             if isSameHost { connectionLead += client === voter ? weight : -weight }
@@ -98,6 +108,7 @@ struct KeySketch {
         slots[place].isCut = max(keys.key.count, keys.rangeEnd.count) > Self.keyBytesMax
         slots[place].client = nil
         slots[place].lead = 0
+        slots[place].hosts = .zero
         return way
     }
 
@@ -124,6 +135,7 @@ struct KeySketch {
             usage.keys?.isCut = slot.isCut
             usage.load = reading.load
             usage.writes = reading.writes
+            usage.hosts = slot.hostCount
             usage.client = client.current.name(member: member)
             return usage
         }

@@ -21,11 +21,13 @@ extension UsageReport {
                 clients[place].ageMilliseconds = max(
                     clients[place].ageMilliseconds, row.ageMilliseconds)
                 clients[place].leases += row.leases
+                clients[place].closedCount &+= row.closedCount
             } else {
                 if !row.isConnected { closed[row.name] = clients.count }
                 clients.append(row)
             }
         }
+        uptimeMilliseconds = reports.map(\.uptimeMilliseconds).filter { $0 > 0 }.min() ?? 0
         keepLastRenewals(exists)
         // The heaviest part of each key comes first, and names its client.
         var sums: [UsedKeys?: KeyUsage] = [:]
@@ -33,6 +35,7 @@ extension UsageReport {
             guard var sum = sums.updateValue(part, forKey: part.keys) else { continue }
             sum.load?.add(part.load ?? Load())
             sum.writes &+= part.writes
+            sum.hosts &+= part.hosts
             sums[part.keys] = sum
         }
         keys = Array(sums.values).leaders(Self.rowsMax, by: [\.weight, \.requests])
@@ -51,7 +54,10 @@ extension UsageReport {
                 }
             }
         }
-        for (subject, found) in last where exists(subject) {
+        // A member that has restarted may have had a later renewal.
+        let ageMax = uptimeMilliseconds > 0 ? uptimeMilliseconds : .max
+        for (subject, found) in last
+        where found.renewal.ageMilliseconds <= ageMax && exists(subject) {
             clients[found.place].leases.append(found.renewal)
         }
     }
@@ -66,9 +72,7 @@ extension UsageReport {
             for var renewal in leases {
                 let isExample = clients[place].leases.count < Self.examplesMax
                 if renewal.lease != 0, isExample || !prefix.isEmpty {
-                    let keys = keysOfLease(renewal.lease).lazy
-                    let key = keys.filter { $0.prefix(prefix.count) == prefix }.min()
-                    renewal.keys = key.map { [UsedKeys($0)] } ?? []
+                    renewal.choose(from: keysOfLease(renewal.lease), prefix: prefix)
                 }
                 guard prefix.isEmpty || renewal.keys.first?.key.prefix(prefix.count) == prefix
                 else { continue }
@@ -83,12 +87,7 @@ extension UsageReport {
     /// Turns the report into the list of clients, the busiest first.
     mutating func keepClients(limit: Int) {
         keys = []
-        // A gRPC client that has closed its connection is gone, unless it has left a lease.
-        clients.removeAll {
-            !$0.isConnected && $0.leaseCount == 0
-                && ($0.name?.api == ClientAPI.grpc.rawValue
-                    || $0.load?.idleMilliseconds ?? 0 > ClientLedger.closedMilliseconds)
-        }
+        clients.removeAll(where: \.isGone)
         clientCount = Int64(clients.count)
         let rates = clients.map { $0.load?.bytesPerSecond ?? 0 }
         clients = clients.indices.sorted { rates[$0] > rates[$1] }
@@ -106,6 +105,19 @@ extension UsageReport {
 }
 
 extension Renewal {
+    /// Sets `keys` to the first few keys with a prefix.
+    fileprivate mutating func choose(from all: Set<Bytes>, prefix: Bytes) {
+        var first: [(rank: Int, key: Bytes)] = []
+        for key in all where key.prefix(prefix.count) == prefix {
+            first.append((lockName(of: key) == nil ? 1 : 0, key))
+            first.sort { $0 < $1 }
+            guard first.count > UsageReport.examplesMax else { continue }
+            first.removeLast()
+            omittedKeys += 1
+        }
+        keys = first.map { UsedKeys($0.key) }
+    }
+
     /// The ages from different members are a few milliseconds off. A keep-alive often follows its
     /// grant sooner than that.
     fileprivate func isLater(than other: Renewal) -> Bool {
@@ -120,6 +132,14 @@ extension KeyUsage {
 }
 
 extension ClientUsage {
+    /// A gRPC client is gone with its connection, unless it has left a lease or keeps coming back.
+    fileprivate var isGone: Bool {
+        if isConnected || leaseCount > 0 { return false }
+        let load = load ?? Load()
+        if name?.api == ClientAPI.grpc.rawValue { return closedCount < 10 || load.requests < 10 }
+        return load.idleMilliseconds > ClientLedger.closedMilliseconds
+    }
+
     fileprivate var weight: Int64 { load?.weight ?? 0 }
 }
 

@@ -126,11 +126,13 @@ package struct Renewal: ProtobufMessage {
 
     /// 0 for a v2 key.
     package var lease: Int64 = 0
-    /// The v2 key, or one key of the lease.
+    /// The v2 key, or a few keys of the lease, first those of locks.
     package var keys: [UsedKeys] = []
     package var ageMilliseconds: Int64 = 0
     /// Whether the lease was only granted, and has had no keep-alive.
     package var isGrant = false
+    /// The number of the lease's keys that `keys` leaves out.
+    package var omittedKeys: Int64 = 0
 
     package init() {}
 
@@ -139,6 +141,16 @@ package struct Renewal: ProtobufMessage {
         visitor.field(2, "keys", &keys)
         visitor.field(3, "age_ms", &ageMilliseconds)
         visitor.field(4, "grant", &isGrant)
+        visitor.field(5, "omitted_keys", &omittedKeys)
+    }
+
+    /// Returns the name of the lock or election to which a key may belong. Such a key ends with the
+    /// ID of its lease.
+    package func lockName(of key: Bytes) -> Bytes? {
+        let end = Bytes("/" + String(lease, radix: 16))
+        guard lease != 0, key.count >= end.count, key.dropFirst(key.count - end.count) == end
+        else { return nil }
+        return key.prefix(key.count - end.count + 1)
     }
 }
 
@@ -181,6 +193,8 @@ package struct ClientUsage: ProtobufMessage {
     package var leaseCount: Int64 = 0
     /// All renewals between members, and only a few for clients.
     package var leases: [Renewal] = []
+    /// The number of closed connections.
+    package var closedCount: Int64 = 0
 
     package init() {}
 
@@ -194,6 +208,7 @@ package struct ClientUsage: ProtobufMessage {
         visitor.field(7, "slow_watch", &slowWatch)
         visitor.field(8, "lease_count", &leaseCount)
         visitor.field(9, "leases", &leases)
+        visitor.field(10, "closed_count", &closedCount)
     }
 }
 
@@ -207,6 +222,8 @@ package struct KeyUsage: ProtobufMessage {
     package var writes: Int64 = 0
     /// One of its clients. It is the busiest one if that causes most of the load.
     package var client: ClientName?
+    /// About how many hosts have used the keys. The estimate is rather too high.
+    package var hosts: Int64 = 0
 
     package init() {}
 
@@ -215,6 +232,7 @@ package struct KeyUsage: ProtobufMessage {
         visitor.field(2, "load", &load)
         visitor.field(3, "writes", &writes)
         visitor.field(4, "client", &client)
+        visitor.field(5, "hosts", &hosts)
     }
 }
 
@@ -250,6 +268,8 @@ package struct UsageReport: ProtobufMessage {
     /// Whether a member has recently forgotten closed connections or renewals, for lack of memory.
     package var hasForgotten = false
     package var sizes: KeySizes?
+    /// The time since the last start of a member; 0 if it is not known.
+    package var uptimeMilliseconds: Int64 = 0
 
     package init() {}
 
@@ -260,6 +280,7 @@ package struct UsageReport: ProtobufMessage {
         visitor.field(4, "silent", &silent)
         visitor.field(5, "forgotten", &hasForgotten)
         visitor.field(6, "sizes", &sizes)
+        visitor.field(7, "uptime_ms", &uptimeMilliseconds)
     }
 }
 

@@ -74,6 +74,7 @@ struct UsageTests {
             let found = try #require(usage.first { $0.keys?.key == key })
             #expect(found.load?.requests ?? 0 >= (counts[key] ?? 0) * 9 / 10)
             #expect(found.client?.address.withoutPort == "a")
+            #expect((1...2).contains(found.hosts))
         }
         #expect(sketch.usage(member: "m", now: 100_000).isEmpty)
     }

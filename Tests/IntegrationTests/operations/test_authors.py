@@ -60,6 +60,17 @@ def test_who_changed_it(closing):
     assert set(json.loads(answer.body)["entries"][0]) == {"revision", "time"}
 
 
+def test_only_v2_authentication(start):
+    member = start(flags=CHEAP)
+    ctl(member, "put", "/team/k", "v")
+    auth_states.add_v2_users(member)
+    assert member.request("PUT", "/v2/auth/enable").status == 200
+    assert authors(member) == [None] and authors(member, *ROOT) == [HERE]
+    for command in ("clients", "top"):
+        assert ctl(member, command, code=1).stderr.count("--user root") == 1
+        assert "127.0.0.1" in ctl(member, command, *ROOT).stdout
+
+
 def fill(member, count=300):
     """Fills several blocks of stamps."""
     with Client(member.client) as client:
@@ -84,7 +95,7 @@ def test_restart_snapshot_and_replacement(closing):
     assert stamps(leader) == stamps(behind) == stamps(new) == expected
     # The new member has not observed these times.
     for member in (leader, new):
-        assert stamps(member, "--since", expected[3][2]) == expected[4:]
+        assert stamps(member, "--since", expected[3][2]) == expected[3:]
 
 
 def test_restore(start, closing, tmp_path):

@@ -15,6 +15,7 @@ from harness import eventually
 from little_memory import limited
 from usage_tools import agent, ctl, ctl_json, named, repeating
 from v3_client import Client, done, prefix_end
+from v3_proxy import Proxy
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd records no clients")]
 ROOT = ["--user", f"root:{auth_states.PASSWORD}"]
@@ -106,15 +107,54 @@ def test_who_watches_and_renews(three):
 def test_lock_shows_its_holder(three):
     def contenders():
         found = ctl_json(three[0], "clients", "--prefix", "/locks/")["clients"]
-        return {each["member"]: each["leased"][0]["holds_lock"] for each in found}
+        return {each["member"]: each["leased"][0]["keys"][0]["lock"] for each in found}
     with contextlib.ExitStack() as stack:
         for count, member in enumerate(three[1:], 1):
             process = stack.enter_context(subprocess.Popen(
                 [harness.OURS, "ctl", "--endpoints", member.client, "lock", "/locks/job"], stdout=subprocess.DEVNULL))
             stack.callback(process.kill)
             eventually(lambda: len(contenders()) == count, 20, "a contender")
-        assert contenders() == {three[1].name: True, three[2].name: False}
+        assert contenders() == {three[1].name: "holds", three[2].name: "waits"}
         assert ctl(three[0], "clients", "--prefix", "/locks/").stdout.count("holds /locks/job/") == 1
+
+
+def test_registrations_are_no_lock(start):
+    member = start()
+    with Client(member.client) as client:
+        for lease in (1, 2, -5):
+            client.put(f"/s/pay/{lease}", "address", lease=client.grant(60, lease=lease).ID)
+        for key in ("/s/0", "/s/1", "/s/2", "/s/lock/2"):
+            client.put(key, lease=2)
+        shown = ctl(member, "clients", "--prefix", "/s/").stdout
+    assert "/s/pay/1 (the oldest)" in shown and "holds /s/lock/2" in shown and "more keys: 2" in shown
+    assert "waits" not in shown
+    assert "\n-000000000000005\n" in ctl(member, "lease", "list").stdout
+
+
+def test_restart_leaves_no_wrong_owner(three):
+    with Client(three[0].client) as granter, Client(three[2].client) as holder:
+        granter.grant(600, lease=1)
+        with holder.stream("LeaseKeepAlive", {"ID": 1}) as stream:
+            assert stream.next().TTL
+    assert "Renewed" in ctl(three[1], "lease", "timetolive", 1).stderr
+    three[2].terminate()
+    three[2].start().wait_ready()
+    assert not ctl(three[2], "lease", "timetolive", 1).stderr
+
+
+def test_script_is_a_client(start):
+    member = start()
+    for _ in range(12):
+        ctl(member, "get", "k")
+    assert any(each["api"] == "grpc" and not each["connected"] for each in ctl_json(member, "clients")["clients"])
+
+
+def test_through_a_proxy(start, closing):
+    member = start()
+    plain, confined = (closing(Proxy(harness.OURS, [member.client], flags)).start()
+                       for flags in ([], ["--namespace", "app/"]))
+    assert "USER AGENT" in ctl(plain, "clients").stdout
+    assert "ask a member" in ctl(confined, "top", code=1).stderr
 
 
 @pytest.mark.parametrize("fault", ["kill", "pause"])

@@ -11,7 +11,7 @@ import Testing
 struct PollingTests {
     private func evidence(
         reads: Int64, writes: Int64 = 0, bytes: Int64, idle: Int64 = 0, rangeEnd: Bytes = .empty,
-        hidesNames: Bool = false
+        hosts: Int64 = 1, hidesNames: Bool = false
     ) -> String? {
         var usage = KeyUsage()
         usage.keys = UsedKeys(Bytes("/k"), rangeEnd: rangeEnd)
@@ -21,6 +21,7 @@ struct PollingTests {
         usage.load?.milliseconds = 3_000
         usage.load?.idleMilliseconds = idle
         usage.writes = writes
+        usage.hosts = hosts
         usage.client = ClientName()
         usage.client?.address = "a:1"
         var measured = Measurements()
@@ -43,6 +44,7 @@ struct PollingTests {
     @Test("reads that have ended, are few, or follow changes are not")
     func unreported() {
         #expect(evidence(reads: 200, bytes: 260_000_000, idle: 9_000) == nil)
+        #expect(evidence(reads: 200, bytes: 260_000_000, hosts: 180) == nil)
         #expect(evidence(reads: 3, bytes: 260_000_000) == nil)
         #expect(evidence(reads: 6_000, writes: 3_000, bytes: 260_000_000) == nil)
         #expect(evidence(reads: 6_000, bytes: 60_000, rangeEnd: Bytes("/l")) == nil)

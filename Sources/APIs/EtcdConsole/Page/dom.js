@@ -88,7 +88,7 @@ export function readable(bytes) {
 export const hex = (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0');
 
 /** Returns the ID of a lease as etcdctl prints it. */
-export const leaseName = (id) => BigInt.asUintN(64, BigInt(id)).toString(16).padStart(16, '0');
+export const leaseName = (id) => BigInt(id).toString(16).replace(/\w+/, (hex) => hex.padStart(id < 0 ? 15 : 16, '0'));
 
 export const leaseLink = (id) => h('a', { class: 'mono', href: `#leases:${leaseName(id)}` }, leaseName(id));
 

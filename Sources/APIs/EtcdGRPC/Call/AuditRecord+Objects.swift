@@ -39,7 +39,9 @@ extension AuditRecord {
         case let renewal as LeaseKeepAliveResponse where renewal.ttl <= 0:
             // The record may already be that of a later keep-alive.
             let lease = Bytes(LeaseText.text(renewal.id))
-            if details.contains(where: { $0.value == lease }) { isRenewal = false }
+            guard details.contains(where: { $0.value == lease }) else { return }
+            isRenewal = false
+            set("error", "lease not found")
         case let revoke as LeaseRevokeResponse: setRevision(revoke.header)
         case let add as MemberAddResponse: setMember(add.member?.id ?? 0)
         default: break

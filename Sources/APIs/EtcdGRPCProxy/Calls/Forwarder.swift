@@ -62,9 +62,21 @@ struct Forwarder: Sendable {
         AuthUserChangePasswordRequest.method, AuthUserGrantRoleRequest.method,
         AuthRoleAddRequest.method, AuthRoleGetRequest.method, AuthRoleListRequest.method,
         UnlockRequest.method, ProclaimRequest.method, LeaderRequest.method, ResignRequest.method,
-        RevisionTimes.method, UsageRequest.method, TopRequest.method, LeaseSearch.method,
-        .healthCheck, .healthList,
+        RevisionTimes.method, .healthCheck, .healthList,
     ]
+
+    /// Returns the methods that list clients. Their keys would be those of all namespaces.
+    func usageMethods(hasNamespace: Bool) -> [MethodDescriptor] {
+        [UsageRequest.method, TopRequest.method, LeaseSearch.method].map { method in
+            .serving(method) { (request: OpaqueMessage, call: ServerCall<OpaqueMessage>) in
+                guard hasNamespace else { return self.relay(method, request, for: call) { _ in } }
+                call.fail(
+                    GRPCStatus(
+                        .failedPrecondition,
+                        "a proxy with a namespace lists no clients; ask a member"))
+            }
+        }
+    }
 
     /// Returns the methods whose messages pass through the proxy unchanged, including fields that
     /// the proxy does not know. As in etcd, the namespace does not apply to locks and elections,

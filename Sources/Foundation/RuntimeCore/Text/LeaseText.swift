@@ -1,8 +1,8 @@
 //  The one spelling of lease IDs.
 
 package enum LeaseText {
-    /// Returns 16 hexadecimal digits, as `etcdctl` prints them.
+    /// Returns 16 hexadecimal digits, or a minus sign and at least 15, as `etcdctl` prints them.
     package static func text(_ id: Int64) -> String {
-        String(UInt64(bitPattern: id), radix: 16, width: 16)
+        (id < 0 ? "-" : "") + String(id.magnitude, radix: 16, width: id < 0 ? 15 : 16)
     }
 }

@@ -36,7 +36,7 @@ final class ChannelLogin: GRPCClientCallDelegate {
     /// services that may need it, because a member of etcd may reject every call that has it.
     static func sends(_ token: String, to method: RemoteMethod) -> Bool {
         guard token.hasPrefix("v2-") else { return !token.isEmpty }
-        return method.service == "etcdserverpb.Auth"
+        return method.service == "etcdserverpb.Auth" || method.service.hasPrefix("etcdswift.")
             || ["Snapshot", "MemberAdd", "MemberUpdate"].contains(method.name)
     }
 

@@ -10,7 +10,7 @@ extension Output {
     func show(_ response: LeaseGrantResponse) throws(ToolError) {
         try show(
             lease: response, header: response.header,
-            simple: "lease \(hex: response.id, width: 16) granted with TTL(\(response.ttl)s)",
+            simple: "lease \(LeaseText.text(response.id)) granted with TTL(\(response.ttl)s)",
             fields: "\"ID\" : \(lease(response.id))\n\"TTL\" : \(response.ttl)",
             json: """
                 "ID":\(response.id),"TTL":\(response.ttl),"Error":\(json: response.error)
@@ -20,7 +20,7 @@ extension Output {
     func show(_ response: LeaseKeepAliveResponse) throws(ToolError) {
         try show(
             lease: response, header: response.header,
-            simple: "lease \(hex: response.id, width: 16) keepalived with TTL(\(response.ttl))",
+            simple: "lease \(LeaseText.text(response.id)) keepalived with TTL(\(response.ttl))",
             fields: "\"ID\" : \(lease(response.id))\n\"TTL\" : \(response.ttl)",
             json: "\"ID\":\(response.id),\"TTL\":\(response.ttl)")
     }
@@ -30,14 +30,14 @@ extension Output {
         var response = response
         response.keys = response.keys.radixSorted()
         var simple: OutputText = """
-            lease \(hex: response.id, width: 16) granted with TTL(\(response.grantedTTL)s), \
+            lease \(LeaseText.text(response.id)) granted with TTL(\(response.grantedTTL)s), \
             remaining(\(response.ttl)s)
             """
         if hasKeys {
             simple.add(", attached keys([\(response.keys.map { "\($0)" }, separator: " ")])")
         }
         if response.grantedTTL == 0, response.ttl == -1 {
-            simple = "lease \(hex: response.id, width: 16) already expired"
+            simple = "lease \(LeaseText.text(response.id)) already expired"
         }
         var fields: OutputText = """
             "ID" : \(lease(response.id))
@@ -60,7 +60,7 @@ extension Output {
             lease: response, header: response.header,
             simple: """
                 \((["found \(ids.count) leases"] as [OutputText])
-                    + ids.map { "\(hex: $0, width: 16)" }, separator: "\n")
+                    + ids.map { "\(LeaseText.text($0))" }, separator: "\n")
                 """,
             fields: "\(ids.map { "\"ID\" : \(lease($0))" }, separator: "\n")",
             json: "\"leases\":[\(ids.map { "{\"id\":\($0)}" }, separator: ",")]")

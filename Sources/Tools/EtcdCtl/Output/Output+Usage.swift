@@ -10,16 +10,16 @@ extension Output {
 
     /// - Parameters:
     ///   - namesKeys: whether to show what each client watches and renews.
-    ///   - holders: for each key of a lock, whether it is that of the holder.
-    func show(clients report: UsageReport, namesKeys: Bool, holders: [Bytes: Bool])
+    ///   - standings: of the keys that may be part of locks.
+    func show(clients report: UsageReport, namesKeys: Bool, standings: [Bytes: LockStanding])
         throws(ToolError)
     {
-        func table() -> Table { Self.table(report.clients, holders: namesKeys ? holders : nil) }
+        func table() -> Table { Self.table(report.clients, standings: namesKeys ? standings : nil) }
         try show(
             report, header: nil, simple: { "\(report.clients.isEmpty ? "" : table().columns)" },
             fields: nil,
             json: {
-                let clients = report.clients.map { json($0, holders: holders) }
+                let clients = report.clients.map { json($0, standings: standings) }
                 return "{\"clients\":[\(clients, separator: ",")],\(gaps(of: report))}"
             }, table: table)
     }
@@ -31,7 +31,7 @@ extension Output {
         func text(_ format: (Table) -> String) -> OutputText {
             let parts = [
                 ("Busiest keys of the last minute (approximate)", Self.table(report.keys)),
-                ("Busiest clients of the last minute", Self.table(busiest, holders: nil)),
+                ("Busiest clients of the last minute", Self.table(busiest, standings: nil)),
                 ("Largest keys", Self.table(sizes.keys, arePrefixes: false)),
                 ("Largest prefixes", Self.table(sizes.prefixes, arePrefixes: true)),
             ]
@@ -44,7 +44,7 @@ extension Output {
             json: {
                 """
                 {"approximate":true,"keys":[\(report.keys.map(json), separator: ",")],\
-                "clients":[\(busiest.map { json($0, holders: [:]) }, separator: ",")],\
+                "clients":[\(busiest.map { json($0, standings: [:]) }, separator: ",")],\
                 "largest_keys":[\(sizes.keys.map(json), separator: ",")],\
                 "largest_prefixes":[\(sizes.prefixes.map(json), separator: ",")],\
                 "measured_keys":\(sizes.measuredCount),"measured_all":\(!sizes.isPartial),\
@@ -63,8 +63,9 @@ extension Output {
 
     // MARK: Tables
 
-    /// - Parameter holders: `nil` for a table without the keys of each client.
-    private static func table(_ clients: [ClientUsage], holders: [Bytes: Bool]?) -> Table {
+    /// - Parameter standings: `nil` for a table without the keys of each client.
+    private static func table(_ clients: [ClientUsage], standings: [Bytes: LockStanding]?) -> Table
+    {
         let rows = clients.map { client -> [String] in
             let name = client.name ?? ClientName()
             let load = client.load ?? Load()
@@ -73,25 +74,33 @@ extension Output {
                 load.rateText, load.throughputText, "\(client.watchCount)", "\(client.leaseCount)",
                 name.agent,
             ]
-            return (cells + (holders.map { [keys(of: client, holders: $0)] } ?? []))
+            return (cells + (standings.map { [keys(of: client, standings: $0)] } ?? []))
                 .map { $0.isEmpty ? "-" : $0.printable }
         }
         return Table(
             headings: [
                 "address", "user", "member", "api", "age", "requests/s", "bytes/s", "watches",
                 "leases", "user agent",
-            ] + (holders == nil ? [] : ["keys"]), rows: rows)
+            ] + (standings == nil ? [] : ["keys"]), rows: rows)
     }
 
-    private static func keys(of client: ClientUsage, holders: [Bytes: Bool]) -> String {
-        let renewed = client.leases.map { renewal in
-            let keys = renewal.keys.first ?? UsedKeys()
-            let verb = holders[keys.key].map { $0 ? "holds" : "waits with" }
-            return "\(verb ?? (renewal.isGrant ? "has leased" : "renews")) \(keys.text)"
+    private static func keys(of client: ClientUsage, standings: [Bytes: LockStanding]) -> String {
+        let renewed = client.leases.flatMap { renewal in
+            let verb = renewal.isGrant ? "has leased" : "renews"
+            let texts = renewal.keys.map { keys in
+                switch standings[keys.key] {
+                case .holds: "holds \(keys.text)"
+                case .waits: "waits with \(keys.text)"
+                case .oldest: "\(verb) \(keys.text) (the oldest)"
+                case nil: "\(verb) \(keys.text)"
+                }
+            }
+            return texts + (renewal.omittedKeys > 0 ? ["more keys: \(renewal.omittedKeys)"] : [])
         }
-        let rest = client.leaseCount - Int64(renewed.count)
+        let rest = client.leaseCount - Int64(client.leases.count)
         let watched = client.watches.map { "watches \($0.text)" }
-        return (renewed + (rest > 0 ? ["\(rest) more"] : []) + watched).joined(separator: "; ")
+        return (renewed + (rest > 0 ? ["more leases: \(rest)"] : []) + watched)
+            .joined(separator: "; ")
     }
 
     private static func table(_ keys: [KeyUsage]) -> Table {
@@ -118,18 +127,19 @@ extension Output {
 
     // MARK: JSON
 
-    private func json(_ client: ClientUsage, holders: [Bytes: Bool]) -> OutputText {
+    private func json(_ client: ClientUsage, standings: [Bytes: LockStanding]) -> OutputText {
         let leases = client.leases.map { renewal -> OutputText in
-            var fields: [OutputText] = renewal.keys.map(members)
-            if renewal.lease != 0 {
-                fields.append("\"lease\":\"\(LeaseText.text(renewal.lease))\"")
+            let keys = renewal.keys.map { keys -> OutputText in
+                let standing: String =
+                    standings[keys.key].map { ",\"lock\":\"\($0.rawValue)\"" } ?? ""
+                return "{\(members(keys))\(standing)}"
             }
-            if let holds = renewal.keys.first.flatMap({ holders[$0.key] }) {
-                fields.append("\"holds_lock\":\(holds)")
-            }
-            fields.append("\"renewed\":\(!renewal.isGrant)")
-            fields.append("\"age_seconds\":\(renewal.ageMilliseconds / 1_000)")
-            return "{\(fields, separator: ",")}"
+            let id: String =
+                renewal.lease == 0 ? "" : "\"lease\":\"\(LeaseText.text(renewal.lease))\","
+            return """
+                {\(id)"keys":[\(keys, separator: ",")],"omitted_keys":\(renewal.omittedKeys),\
+                "renewed":\(!renewal.isGrant),"age_seconds":\(renewal.ageMilliseconds / 1_000)}
+                """
         }
         let watches = client.watches.map { keys -> OutputText in "{\(members(keys))}" }
         return """

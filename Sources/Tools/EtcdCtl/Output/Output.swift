@@ -116,7 +116,7 @@ struct Output: Sendable {
     /// Formats the ID of a cluster or a member.
     func id(_ id: UInt64) -> OutputText { isHex ? "\(hex: id)" : "\(id)" }
 
-    func lease(_ id: Int64) -> OutputText { isHex ? "\(hex: id, width: 16)" : "\(id)" }
+    func lease(_ id: Int64) -> OutputText { isHex ? "\(LeaseText.text(id))" : "\(id)" }
 
     /// Adds a key with its value in the format `simple`.
     func addSimple(_ pair: KeyValue, to text: inout OutputText) {

@@ -41,7 +41,7 @@ enum LeaseCommands {
             let response = try await context.call(
                 LeaseRevokeRequest(id: id),
                 failure: "failed to revoke lease")
-            try context.output.show(response, simple: "lease \(hex: id, width: 16) revoked")
+            try context.output.show(response, simple: "lease \(LeaseText.text(id)) revoked")
             return 0
         })
 
@@ -96,7 +96,7 @@ enum LeaseCommands {
                 of: id, client: context.cluster, until: context.settings.newDeadline)
             while let response = try await next(&renewals) { try context.output.show(response) }
             if context.output.format == .simple {
-                OutputText.line("lease \(hex: id, width: 16) expired or revoked.").print()
+                OutputText.line("lease \(LeaseText.text(id)) expired or revoked.").print()
             }
             return 0
         })

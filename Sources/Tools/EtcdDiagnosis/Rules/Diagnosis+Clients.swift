@@ -11,13 +11,17 @@ extension Diagnosis {
     /// A shell command that lists the connections of clients.
     private static let connections = "ss -Htn state established '( sport = :2379 )'"
 
-    /// Returns the client of a member, or of any, that has the most of something. Findings name it.
+    /// Returns the client of a member, or of any, that has the most of something. It must have at
+    /// least a tenth of `total`, or it is not the cause.
     static func leadingClient(
-        of member: Measurements.Member?, _ measured: Measurements, by count: (ClientUsage) -> Int64
+        of member: Measurements.Member?, _ measured: Measurements, total: Int = 0,
+        by count: (ClientUsage) -> Int64
     ) -> ClientUsage? {
         guard !measured.hidesNames else { return nil }
         return measured.usage?.clients
-            .filter { count($0) > 0 && (member == nil || $0.name?.member == member?.title) }
+            .filter {
+                count($0) > total / 10 && (member == nil || $0.name?.member == member?.title)
+            }
             .max { count($0) < count($1) }
     }
 
@@ -31,6 +35,8 @@ extension Diagnosis {
     private static func isPolled(_ usage: KeyUsage) -> Bool {
         guard let load = usage.load, load.idleMilliseconds <= 5_000 else { return false }
         let reads = load.requests - usage.writes
+        // In a rollout, many hosts read a key once.
+        guard reads >= 3 * usage.hosts else { return false }
         return load.bytes >= 50_000_000 && reads >= max(20, 10 * usage.writes)
             || usage.keys?.rangeEnd.isEmpty == true && load.requestsPerSecond >= 100
                 && reads >= max(1_000, 100 * usage.writes)
@@ -100,10 +106,11 @@ extension Diagnosis {
             else { return nil }
             let growth = Int(metrics.rate("etcd_debugging_mvcc_watcher_total"))
             let evidence = "\(Int(watches)) watches on \(counted(Int(streams), "stream"))"
-            let culprit = leadingClient(of: member, measured, by: \.watchCount).map { client in
-                "; \(client.name?.text ?? "") has \(client.watchCount), for example on "
-                    + (client.watches.first?.text ?? "")
-            }
+            let culprit = leadingClient(of: member, measured, total: Int(watches), by: \.watchCount)
+                .map { client in
+                    "; \(client.name?.text ?? "") has \(client.watchCount), for example on "
+                        + (client.watches.first?.text ?? "")
+                }
             // The number of steady watches varies a little, too.
             if growth < 2 {
                 guard watches >= 10_000 else { return nil }
@@ -131,7 +138,7 @@ extension Diagnosis {
             leases.unused.count * 2 > leases.sampled
         else { return [] }
         let id = LeaseText.text(example)
-        let culprit = leadingClient(of: nil, measured, by: \.leaseCount).map {
+        let culprit = leadingClient(of: nil, measured, total: leases.count, by: \.leaseCount).map {
             "; \($0.name?.text ?? "") has \(counted($0.leaseCount, "lease"))"
         }
         return [

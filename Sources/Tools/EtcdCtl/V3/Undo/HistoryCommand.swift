@@ -84,9 +84,15 @@ enum HistoryCommand {
         async throws(GRPCStatus) -> Int64
     {
         guard let since else { return 0 }
-        if case .revision(let revision) = since { return revision }
+        var before = since
+        switch since {
+        case .revision(let revision): return revision
+        // A time that was copied from a line of the history includes that line.
+        case .time(let time): before = .time(WallTime(unixNanoseconds: time.unixNanoseconds - 1))
+        case .age: break
+        }
         do throws(GRPCStatus) {
-            return try await context.revision(at: since) + 1
+            return try await context.revision(at: before) + 1
         } catch {
             guard [.outOfRange, .unimplemented].contains(error.code),
                 !error.message.contains("future")

@@ -9,6 +9,14 @@ import Glibc
 import NIOCore
 import RuntimeCore
 
+/// The place of a key among those that end with the IDs of their leases.
+enum LockStanding: String {
+    /// The keys have no values, as those of a lock.
+    case holds, waits
+    /// The key has a value. It leads if this is an election, but services also register so.
+    case oldest
+}
+
 enum UsageCommands {
     static let clients = ToolCommand(
         use: "clients [options]",
@@ -31,9 +39,9 @@ enum UsageCommands {
             request.isV2Only = invocation.isOn("v2")
             let context = try await CommandContext(invocation)
             let report = try await ask(request, context)
-            let holders = request.prefix.isEmpty ? [:] : await lockHolders(in: report, context)
+            let standings = request.prefix.isEmpty ? [:] : await standings(in: report, context)
             try context.output.show(
-                clients: report, namesKeys: !request.prefix.isEmpty, holders: holders)
+                clients: report, namesKeys: !request.prefix.isEmpty, standings: standings)
             if report.clients.isEmpty { ToolOutput.writeError("No such client was found.\n") }
             return finish(report)
         })
@@ -76,9 +84,12 @@ enum UsageCommands {
             }
         } catch {
             if error.code == .unimplemented {
-                throw ToolError("no member that records its clients responds; etcd records none")
+                throw ToolError(
+                    "the endpoints lead to etcd or its proxy, which list no clients"
+                )
             }
-            let advice = error.isDenied ? "; only root sees the clients, so add --user root" : ""
+            let needsAdvice = error.isDenied && !error.message.contains("--user")
+            let advice = needsAdvice ? "; only root sees the clients, so use --user root" : ""
             throw ToolError(error.toolText + advice)
         }
     }
@@ -101,32 +112,32 @@ enum UsageCommands {
         }
     }
 
-    /// Returns for each key of a lock or an election in the report whether it is the holder's. Such
-    /// a key ends with its lease, and the oldest key of its name holds.
-    private static func lockHolders(in report: UsageReport, _ context: CommandContext) async
-        -> [Bytes: Bool]
+    /// Returns the standing of each key in the report that may be part of a lock or an election.
+    private static func standings(in report: UsageReport, _ context: CommandContext) async
+        -> [Bytes: LockStanding]
     {
         var contenders: [Bytes: [Bytes]] = [:]
-        for renewal in report.clients.flatMap(\.leases) where renewal.lease != 0 {
-            let end = Bytes("/" + String(renewal.lease, radix: 16))
-            guard let key = renewal.keys.first?.key, key.count >= end.count,
-                key.dropFirst(key.count - end.count) == end
-            else { continue }
-            contenders[key.prefix(key.count - end.count + 1), default: []].append(key)
+        for renewal in report.clients.flatMap(\.leases) {
+            for key in renewal.keys.map(\.key) {
+                if let name = renewal.lockName(of: key) {
+                    contenders[name, default: []].append(key)
+                }
+            }
         }
-        var holds: [Bytes: Bool] = [:]
+        var standings: [Bytes: LockStanding] = [:]
         _ = await Concurrently(weightMax: 16).forEach(contenders.keys) {
             name async throws(GRPCStatus) in
-            var oldest = RangeRequest(
-                key: name, rangeEnd: RangeEnd.of(prefix: name), limit: 1, serializable: true,
-                keysOnly: true)
+            var oldest = RangeRequest(key: name, rangeEnd: RangeEnd.of(prefix: name), limit: 1)
+            oldest.serializable = true
             oldest.sortTarget = .create
             oldest.sortOrder = .ascend
             return try await context.cluster.call(oldest, until: context.settings.newDeadline)
         } ended: { name, response in
-            for key in contenders[name] ?? [] { holds[key] = key == response.kvs.first?.key }
+            guard let first = response.kvs.first else { return }
+            if first.value.isEmpty { for key in contenders[name] ?? [] { standings[key] = .waits } }
+            standings[first.key] = first.value.isEmpty ? .holds : .oldest
         }
-        return holds
+        return standings
     }
 
     /// Tells root who renews a lease. Scripts that call this program as etcdctl get no such note.
