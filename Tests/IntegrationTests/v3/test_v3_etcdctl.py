@@ -139,8 +139,8 @@ def test_snapshot_commands(tool, tmp_path):
                 lines = [re.sub(r"^(\| )?[0-9a-f]{5,8}|(?<=Hash. : )\d+", "HASH", line)
                          for line in lines]
                 if member is pair.ours:
-                    # Our snapshot has three more records: two for the v2 keys, and one for the lineage.
-                    lines = [re.sub(r"\b59\b", "56", line) for line in lines]
+                    # Our snapshot has four more records: two for the v2 keys, and one each for the lineage and authors.
+                    lines = [re.sub(r"\b60\b", "56", line) for line in lines]
                 outputs.append((code, lines, errors))
             outputs.append(side.run(
                 tool, "snapshot", "restore", str(file), "--data-dir", str(target), "--name", "x",

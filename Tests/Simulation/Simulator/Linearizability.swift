@@ -48,14 +48,24 @@ package enum Linearizability {
             .sorted { $0.invokedAt < $1.invokedAt }
         let words = (operations.count + 63) / 64
         let mustDo = operations.indices.filter { operations[$0].isAnswered }
-        var seen: Set<Place<Operation.State>> = []
+        var answered = [UInt64](repeating: 0, count: words)
+        for index in mustDo { answered[index / 64] |= 1 << (index % 64) }
+        // For the answered operations and the state of each place, all that were done there.
+        var seen: [Place<Operation.State>: [[UInt64]]] = [:]
+        var seenCount = 0
         var stack = [
             Place(done: Array(repeating: 0, count: words), state: Operation.initial)
         ]
         var best = 0
         while let place = stack.popLast() {
-            if seen.count > statesMax { break }
-            if !seen.insert(place).inserted { continue }
+            if seenCount > statesMax { break }
+            // An operation without a response may stay undone, so having used more of them never
+            // explains more.
+            let key = Place(done: zip(place.done, answered).map { $0 & $1 }, state: place.state)
+            let isCovered = seen[key]?.contains { zip($0, place.done).allSatisfy { $0 & ~$1 == 0 } }
+            if isCovered == true { continue }
+            seen[key, default: []].append(place.done)
+            seenCount += 1
             func isDone(_ index: Int) -> Bool { place.done[index / 64] >> (index % 64) & 1 == 1 }
             let remaining = mustDo.filter { !isDone($0) }
             if remaining.isEmpty { return nil }
@@ -63,6 +73,7 @@ package enum Linearizability {
             // An operation that returned before another was invoked comes first.
             let horizon = remaining.map { operations[$0].returnedAt }.min()!
             var tried: Set<Int> = []
+            let bottom = stack.count
             for index in operations.indices {
                 let operation = operations[index]
                 if operation.invokedAt > horizon { break }
@@ -77,10 +88,12 @@ package enum Linearizability {
                 var next = place
                 next.done[index / 64] |= 1 << (index % 64)
                 next.state = state
-                stack.append(next)
+                // Answered operations are tried first.
+                stack.insert(next, at: operation.isAnswered ? stack.count : bottom)
             }
         }
-        return "\(best) of \(mustDo.count) answered operations can be explained:\n"
+        let limit = seenCount > statesMax ? "within \(statesMax) states, " : ""
+        return "\(limit)\(best) of \(mustDo.count) answered operations can be explained:\n"
             + operations.map { "  \($0)" }.joined(separator: "\n")
     }
 }
