@@ -181,7 +181,7 @@ TABLE = {
             file=flows.saved_snapshot)),
         Row("diagnose", command("etcd-swift diagnose", has("a linearizable read succeeds"), ALL),
             stand_in=("etcd has no such command", None, None)),
-        Row("ctl-top", command("etcdctl top", has(ALL.prefix), ALL),
+        Row("ctl-top", command("etcdctl top", has("Largest prefixes"), ALL),
             stand_in=("etcd's get -w json", "etcd", ctl_list(ALL, "-w json", '"key":'))),
         Row("grpc-defragment", one_call(
             "Defragment", lambda *_: {}, lambda site, keys, _: site.count(keys) == keys.count, ALL)),

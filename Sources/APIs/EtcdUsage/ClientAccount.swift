@@ -1,5 +1,6 @@
 //  What one client does.
 
+package import EtcdHTTPServer
 package import EtcdProto
 package import NIOCore
 package import RuntimeCore
@@ -85,14 +86,39 @@ package final class ClientAccount {
         if identity.user.isEmpty { identity.user = user() }
     }
 
+    /// Returns the account of a connection's last request, if it also fits this one.
+    package static func last(
+        of connection: ConnectionInfo, _ api: ClientAPI, credential: borrowing String?
+    ) -> ClientAccount? {
+        guard let account = connection.account.map({ unsafeDowncast($0, to: ClientAccount.self) })
+        else { return nil }
+        return account.serves(api, credential: credential) ? account : nil
+    }
+
+    func serves(_ api: ClientAPI, credential: borrowing String?) -> Bool {
+        identity.api == api
+            && (credential == nil ? identity.user.isEmpty : credential == self.credential)
+    }
+
+    /// The time of the last count, which saves a reading of the clock right after it.
+    package var lastUse: NIODeadline { .uptimeNanoseconds(UInt64(meter.last) * 1_000_000) }
+
     /// Counts a request or a response for the client.
     package func count(_ use: Use, at time: NIODeadline) {
-        current.meter.add(use, now: time.milliseconds)
+        if let successor { return successor.count(use, at: time) }
+        meter.add(use, now: time.milliseconds)
     }
 
     /// Counts a request or a response for its keys, but not for the client.
-    package func count(_ use: Use, of keys: borrowing UsedKeys, at time: NIODeadline) {
-        ledger.keys.add(use, of: keys, by: self, now: time.milliseconds)
+    ///
+    /// - Parameter time: `nil` for that of the last count for the client.
+    package func count(
+        _ use: Use, of keys: @autoclosure () -> UsedKeys, at time: NIODeadline? = nil
+    ) {
+        let now = time?.milliseconds ?? meter.last
+        if let use = ledger.sampler.take(use, now: now) {
+            ledger.keys.add(use, of: keys(), by: self, now: now)
+        }
     }
 
     package func renewed(lease: Int64, isGrant: Bool = false, at time: NIODeadline) {

@@ -18,6 +18,7 @@ package final class ClientLedger {
     private(set) var closed: [ClientAccount.Identity: ClientAccount] = [:]
     private let closedMax: Int
     var keys: KeySketch
+    var sampler = UseSampler()
     private(set) var renewals: RenewalTable
     var watchers: [ObjectIdentifier: (client: ClientAccount, watches: any WatchingClient)] = [:]
     /// When an account that a report would list was last dropped for lack of memory.
@@ -29,7 +30,7 @@ package final class ClientLedger {
         renewals = RenewalTable(bytesMax: bytesMax / 2, exists: exists)
     }
 
-    /// Returns the account for a request.
+    /// Returns the account for a request. `ClientAccount.last` is faster, and mostly suffices.
     ///
     /// - Parameters:
     ///   - credential: a token or a name. Only one that is new to the connection is passed on to
@@ -39,20 +40,25 @@ package final class ClientLedger {
         of connection: ConnectionInfo, api: ClientAPI, credential: String?, user: () -> String,
         agent: () -> String?
     ) -> ClientAccount {
+        let account = find(connection, api, credential: credential, user: user, agent: agent)
+        connection.account = account
+        return account
+    }
+
+    private func find(
+        _ connection: ConnectionInfo, _ api: ClientAPI, credential: String?, user: () -> String,
+        agent: () -> String?
+    ) -> ClientAccount {
         let id = ObjectIdentifier(connection)
         let accounts = open[id] ?? []
-        for account in accounts
-        where account.identity.api == api
-            && (credential == nil
-                ? account.identity.user.isEmpty : credential == account.credential)
-        { return account }
+        for account in accounts where account.serves(api, credential: credential) { return account }
         var name = credential == nil ? "" : user()
         let own = accounts.filter { $0.identity.api == api }
-        func find() -> ClientAccount? {
+        func match() -> ClientAccount? {
             own.first { $0.identity.user == name } ?? own.first(where: \.hasOnlyLoggedIn)
         }
-        if accounts.count >= Self.accountsMax, find() == nil { name = "(others)" }
-        if let known = find() {
+        if accounts.count >= Self.accountsMax, match() == nil { name = "(others)" }
+        if let known = match() {
             known.identity.user = name
             if !name.isEmpty { known.credential = credential }
             return known

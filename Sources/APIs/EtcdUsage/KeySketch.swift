@@ -6,7 +6,7 @@ import RuntimeCore
 
 /// A table of the frequent-items algorithm by Misra and Gries, for each set of four slots. A key
 /// without a slot wears down the credit of its set, and takes the first slot that has none left.
-/// So the counts of a key are never too high, and lack only what came before it had a slot.
+/// So it never adds to the counts of a key, and they lack only what came before it had a slot.
 struct KeySketch {
     /// Of a longer key, only the beginning is kept.
     static let keyBytesMax = 256

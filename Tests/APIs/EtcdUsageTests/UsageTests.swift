@@ -79,6 +79,26 @@ struct UsageTests {
         #expect(sketch.usage(member: "m", now: 100_000).isEmpty)
     }
 
+    @Test(
+        "a sample has about the sum of all uses, and all of them at a low rate",
+        arguments: [5, 20, 200])
+    func sampler(perMillisecond: Int) {
+        var sampler = UseSampler()
+        var sums = [0, 0]
+        var taken = 0
+        for step in 0..<100_000 {
+            guard let use = sampler.take(Use(bytes: 1), now: step / perMillisecond) else {
+                continue
+            }
+            // Alternating keys must not fall into the rhythm of the sample.
+            sums[step % 2] += Int(use.requests)
+            taken += 1
+        }
+        #expect(sums.allSatisfy { abs($0 - 50_000) <= (perMillisecond == 5 ? 0 : 2_500) })
+        #expect(perMillisecond == 5 || taken < 30_000)
+        #expect(sampler.take(Use(bytes: 1 << 20), now: 100_000 / perMillisecond)?.requests == 1)
+    }
+
     @Test("invented addresses and leases stay within the share, and the report says so")
     func bounds() {
         let kept = connection("10.0.0.1:1")

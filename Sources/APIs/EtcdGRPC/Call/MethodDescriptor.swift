@@ -132,6 +132,7 @@ package struct MethodDescriptor: Sendable {
                 incoming.trace?.request = request
                 if kind == .unary {
                     call.request = (payload, Request.self)
+                    call.requestBytes = payload.byteCount
                 } else {
                     call.countUsage(requestBytes: payload.byteCount, at: call.start)
                 }

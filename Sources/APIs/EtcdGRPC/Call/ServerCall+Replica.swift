@@ -111,7 +111,7 @@ extension ServerCall {
             barrier: dispatcher.awaitBarrier(self, of: handler),
             body: {
                 // The client's token may have become valid only now.
-                self.transport.account?.identify { handler.access.userName(self.context) }
+                self.account?.identify { handler.access.userName(self.context) }
                 body()
             },
             onFailure: { error in

@@ -14,30 +14,39 @@ extension ServerCall {
     ///
     /// - Parameter requestBytes: `nil` without a new request.
     func countUsage(requestBytes: Int? = nil, at time: NIODeadline) {
-        guard let account = transport.account else { return }
         let sent = transport.sentBytes
-        let use = Use(
-            bytes: (requestBytes ?? 0) + sent - exchange(&countedBytes, with: sent),
-            isRequest: requestBytes != nil, isWrite: writesUsedKeys)
-        account.count(use, at: time)
-        if let usedKeys { account.count(use, of: usedKeys, at: time) }
+        let bytes = (requestBytes ?? 0) + sent - exchange(&countedBytes, with: sent)
+        account?.count(Use(bytes: bytes, isRequest: requestBytes != nil), at: time)
+    }
+
+    /// Counts a read for its keys. Call it after the response was sent.
+    func count(read: borrowing RangeRequest) {
+        account?.count(
+            Use(bytes: (requestBytes ?? 0) + countedBytes),
+            of: UsedKeys(read.key, rangeEnd: read.rangeEnd), at: start)
+    }
+
+    func count(write keys: @autoclosure () -> UsedKeys) {
+        account?.count(Use(bytes: requestBytes ?? 0, isWrite: true), of: keys(), at: start)
     }
 
     /// Counts each operation that a transaction has executed for its own keys.
     func countOperations(of request: TxnRequest, _ response: TxnResponse) {
-        guard let account = transport.account else { return }
+        guard let account else { return }
         let operations = response.succeeded ? request.success : request.failure
         for (operation, result) in zip(operations, response.responses) {
             switch (operation.request, result.response) {
             case (.range(let range), .range(let read)):
-                let keys = UsedKeys(range.key, rangeEnd: range.rangeEnd)
-                account.count(Use(bytes: range.key.count + read.measure()), of: keys, at: start)
+                account.count(
+                    Use(bytes: range.key.count + read.measure()),
+                    of: UsedKeys(range.key, rangeEnd: range.rangeEnd), at: start)
             case (.put(let put), _):
                 let use = Use(bytes: put.key.count + put.value.count, isWrite: true)
                 account.count(use, of: UsedKeys(put.key), at: start)
             case (.deleteRange(let delete), _):
-                let keys = UsedKeys(delete.key, rangeEnd: delete.rangeEnd)
-                account.count(Use(bytes: delete.key.count, isWrite: true), of: keys, at: start)
+                account.count(
+                    Use(bytes: delete.key.count, isWrite: true),
+                    of: UsedKeys(delete.key, rangeEnd: delete.rangeEnd), at: start)
             case (.txn(let inner), .txn(let innerResponse)):
                 countOperations(of: inner, innerResponse)
             default: break
@@ -47,7 +56,7 @@ extension ServerCall {
 }
 
 /// Finds the accounts of calls. Shared by all event loops.
-package struct CallAccounts: Sendable {
+package final class CallAccounts: Sendable {
     private let ledgers: ClientLedgers
     private let handler: RequestHandler
 
@@ -59,10 +68,17 @@ package struct CallAccounts: Sendable {
     func account(
         _ metadata: CallMetadata, api: ClientAPI, on loop: any EventLoop, agent: () -> String?
     ) -> ClientAccount? {
-        ledgers.ledger(of: loop)?.account(
-            of: metadata.connection, api: api,
-            credential: handler.v3.auth.isEnabled
-                ? metadata.token ?? metadata.context.commonName : nil,
+        let connection = metadata.connection
+        var credential = metadata.token ?? (api == .grpc ? connection.commonName : nil)
+        if let last = ClientAccount.last(of: connection, api, credential: credential) {
+            return last
+        }
+        if credential != nil, !handler.v3.auth.isEnabled {
+            credential = nil
+            if let last = ClientAccount.last(of: connection, api, credential: nil) { return last }
+        }
+        return ledgers.ledger(of: loop)?.account(
+            of: connection, api: api, credential: credential,
             user: { handler.access.userName(metadata.context) }, agent: agent)
     }
 }

@@ -9,6 +9,7 @@ package import EtcdProto
 package import EtcdRequestDispatch
 package import EtcdRequests
 package import EtcdStateMachine
+import EtcdUsage
 package import NIOCore
 import RuntimeCore
 
@@ -35,9 +36,10 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     /// The trace of the call; `nil` unless it is traced.
     let trace: CallTrace?
     let start = NIODeadline.now()
-    /// The keys for which the call counts; `nil` until a service sets them.
-    var usedKeys: UsedKeys?
-    var writesUsedKeys = false
+    /// Where the call is counted; `nil` if it is not.
+    let account: ClientAccount?
+    /// The size of the request of a unary call, which is counted at its end.
+    var requestBytes: Int?
     /// The size of the responses that have been counted.
     var countedBytes = 0
     /// The request of a unary call, for the log messages about slow and denied calls. It stays
@@ -69,6 +71,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         audit = incoming.audit
         trace = incoming.trace
         transport = incoming.transport
+        account = transport.account
         metadata = incoming.metadata
         dispatcher = incoming.dispatcher
         endpoint = incoming.endpoint
@@ -293,7 +296,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         if isFinished { return false }
         isFinished = true
         invitesRetry = status.code == .unavailable
-        countUsage(requestBytes: request?.payload.byteCount, at: request == nil ? .now() : start)
+        countUsage(requestBytes: requestBytes, at: requestBytes == nil ? .now() : start)
         endpoint.counters.callEnded(status.code, startedAt: start)
         if status.code != .ok { logIfDenied(status) }
         audit?.note(status)

@@ -84,7 +84,7 @@ final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
             handler.leases.grant(request, context: call.context, address: $0)
         } then: { result in
             guard case .leaseGrant(let response) = result else { return false }
-            self.call.transport.account?.renewed(lease: response.id, isGrant: true, at: .now())
+            self.call.account?.renewed(lease: response.id, isGrant: true, at: .now())
             then(response.id)
             return true
         }

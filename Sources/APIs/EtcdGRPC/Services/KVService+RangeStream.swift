@@ -5,8 +5,6 @@ import EtcdNet
 import EtcdProto
 import EtcdRequests
 import EtcdStateMachine
-import EtcdUsage
-import RuntimeCore
 
 extension KVService {
     @Sendable func rangeStream(_ request: RangeRequest, _ call: ServerCall<RangeStreamResponse>) {
@@ -19,10 +17,6 @@ extension KVService {
             return call.fail(
                 GRPCStatus(.unimplemented, "RangeStream does not support revision filters"))
         }
-        call.usedKeys = UsedKeys(request.key, rangeEnd: request.rangeEnd)
-        if let keys = call.usedKeys {
-            call.transport.account?.count(Use(bytes: request.key.count), of: keys, at: call.start)
-        }
         call.waitToRead(
             on: handler, handler.kv.range(request),
             read: { RangeStream(request, call, self).start() })
@@ -33,12 +27,14 @@ extension KVService {
 private final class RangeStream {
     private let call: ServerCall<RangeStreamResponse>
     private let service: KVService
+    private let request: RangeRequest
     private var chunks: RangeChunks
     /// A chunk is being read in the background, or waits for memory.
     private var isReading = false
 
     init(_ request: RangeRequest, _ call: ServerCall<RangeStreamResponse>, _ service: KVService) {
         chunks = RangeChunks(request)
+        self.request = request
         self.call = call
         self.service = service
     }
@@ -83,7 +79,9 @@ private final class RangeStream {
         case .success(let chunk):
             chunks = rest
             call.send(RangeStreamResponse(rangeResponse: chunk))
-            if chunks.isComplete { call.finish() }
+            guard chunks.isComplete else { return }
+            call.finish()
+            call.count(read: request)
         case .failure(let error): call.fail(error)
         }
     }

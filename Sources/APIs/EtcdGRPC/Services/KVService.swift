@@ -40,14 +40,13 @@ package final class KVService: Sendable {
     // MARK: writes
 
     @Sendable private func put(_ request: PutRequest, _ call: ServerCall<PutResponse>) {
-        call.usedKeys = UsedKeys(request.key)
-        call.writesUsedKeys = true
         if request.ignoreValue, call.reservation == nil {
             let bytes = Limits.executionCopies * (request.key.count + rewrittenBytes(of: request))
             return call.withMemory(min(max(1, bytes), call.memory.budget.limit), .execution) {
                 self.put(request, call)
             }
         }
+        call.count(write: UsedKeys(request.key))
         call.waitForResult(
             on: handler,
             { handler.kv.put(request, context: call.context, address: $0) },
@@ -57,12 +56,11 @@ package final class KVService: Sendable {
     @Sendable private func deleteRange(
         _ request: DeleteRangeRequest, _ call: ServerCall<DeleteRangeResponse>
     ) {
-        call.usedKeys = UsedKeys(request.key, rangeEnd: request.rangeEnd)
-        call.writesUsedKeys = true
         let expected = expectedBytes(of: request)
         if call.mustReserve(expected: expected) {
             return call.withMemory(expected: expected) { self.deleteRange(request, call) }
         }
+        call.count(write: UsedKeys(request.key, rangeEnd: request.rangeEnd))
         call.waitForResult(
             on: handler,
             { handler.kv.deleteRange(request, context: call.context, address: $0) },
@@ -83,7 +81,6 @@ package final class KVService: Sendable {
     // MARK: reads
 
     @Sendable private func range(_ request: RangeRequest, _ call: ServerCall<RangeResponse>) {
-        call.usedKeys = UsedKeys(request.key, rangeEnd: request.rangeEnd)
         let start = handler.kv.range(request)
         // This path avoids allocating a closure with a copy of the request.
         if case .success(.now) = start, call.trace == nil { return readRange(request, call) }
@@ -114,6 +111,7 @@ package final class KVService: Sendable {
             return call.readAgain(after: response) { self.readRange(request, call) }
         }
         call.finish(result)
+        call.count(read: request)
     }
 
     @Sendable private func txn(_ request: TxnRequest, _ call: ServerCall<TxnResponse>) {

@@ -50,7 +50,7 @@ package struct LeaseService: Sendable {
                 guard case .v3(.success(.leaseGrant(let response))) = reply else {
                     return call.fail(.unknownMethod)
                 }
-                call.transport.account?.renewed(lease: response.id, isGrant: true, at: began)
+                call.account?.renewed(lease: response.id, isGrant: true, at: began)
                 let patience = TimeAmount.milliseconds(Int64(handler.settings.electionMilliseconds))
                 if call.eventLoop.now - began < patience { return call.respond(response) }
                 renew(response, before: call, began: began)
@@ -243,7 +243,7 @@ private final class KeepAliveStream: RequestStreamHandler {
         switch outcome {
         case .success(let lease):
             response.ttl = lease.ttl
-            call.transport.account?.renewed(lease: id, at: call.eventLoop.now)
+            call.account?.renewed(lease: id, at: call.eventLoop.now)
         case .failure(.leaseNotFound): break
         case .failure(let error):
             closed()

@@ -62,7 +62,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver, Watc
         case .success(let handle):
             self.handle = handle
             call.onWritable = { self.drain() }
-            call.transport.account?.add(self)
+            call.account?.add(self)
         case .failure(let error):
             release()
             call.fail(error)
@@ -234,7 +234,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver, Watc
         if let token { call.dispatcher.cancel(token) }
         token = nil
         spans?.end()
-        call.transport.account?.remove(self)
+        call.account?.remove(self)
         handle?.close()
         handle = nil
         call.onWritable = nil

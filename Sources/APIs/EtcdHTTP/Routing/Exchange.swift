@@ -14,8 +14,6 @@ struct ClientResponder {
     let responder: any HTTPResponder
     /// Header fields of every response (CORS).
     var fields: [(String, String)]
-    /// Where a v2 response is counted; `nil` until its request has been.
-    var usage: V2Usage?
 
     /// The audit record of the request; `nil` without an audit log.
     var audit: PendingRecord? { (responder as? ResponseInterceptor)?.audit }

@@ -64,7 +64,7 @@ extension HTTPRouter {
     /// Counts a request for its client, unless it reaches `V2KeysHandler`, which knows more.
     private func countIfV2(_ exchange: Exchange) {
         guard surface == .clients, exchange.path.prefix(4) == Bytes("/v2/") else { return }
-        V2Usage(exchange, in: keys.ledgers)
+        keys.count(exchange)
     }
 
     private func serveKeys(_ exchange: Exchange, _ body: ByteBuffer) {

@@ -60,7 +60,7 @@ final class V2KeysHandler: Sendable {
                 parameters: V2Parameters(form: form, query: exchange.query),
                 now: { handler.clock.now().wall })
         } catch {
-            V2Usage(exchange, in: ledgers)
+            count(exchange)
             responses.respond(exchange.client, error: error)
             return
         }
@@ -91,9 +91,7 @@ final class V2KeysHandler: Sendable {
         _ exchange: Exchange, _ request: V2KeysRequest, key: Bytes, _ caller: Caller
     ) {
         let operation = request.operation
-        var exchange = exchange
-        exchange.client.usage = V2Usage(
-            exchange, in: ledgers, user: caller.name, operation: operation)
+        let account = count(exchange, user: caller.name, valueBytes: operation.value.count)
         // A watcher takes memory for each level of its path, too.
         if operation.method == .put || operation.method == .post || operation.wait,
             handler.v2State.hasCostlyParents(operation.path)
@@ -103,10 +101,11 @@ final class V2KeysHandler: Sendable {
         }
         guard admission.admits(exchange, key: key) else { return }
         switch operation.method {
-        case .get where operation.wait: watch(exchange, request, key: key, caller)
-        case .get, .quorumGet: respondLocally(exchange, operation, caller)
+        case .get where operation.wait: watch(exchange, request, key: key, caller, account)
+        case .get, .quorumGet: respondLocally(exchange, operation, caller, account)
         default:
             let size = operation.path.count + operation.value.count
+            account?.count(Use(bytes: size, isWrite: true), of: operation.usedKeys)
             // The body is held twice.
             if case let limit = exchange.memory.budget.requestBytesMax(copies: 2), size > limit {
                 let cause = "the limit is \(limit) bytes: \(MemoryBudget.requestLimitText)"
@@ -114,21 +113,23 @@ final class V2KeysHandler: Sendable {
                     exchange.client, error: V2Error(.invalidField, cause: cause))
             }
             let bytes = Limits.executionCopies * size
-            guard bytes > MemoryBudget.smallBytes else { return write(exchange, request, caller) }
-            exchange.withMemory(bytes, .execution) { [exchange] in
-                self.write(exchange, request, caller, holding: $0)
+            guard bytes > MemoryBudget.smallBytes else {
+                return write(exchange, request, caller, account)
+            }
+            exchange.withMemory(bytes, .execution) {
+                self.write(exchange, request, caller, account, holding: $0)
             }
         }
     }
 
     /// Rejects a request whose body is not a valid form.
     func reject(_ exchange: Exchange, form reason: String) {
-        V2Usage(exchange, in: ledgers)
+        count(exchange)
         responses.respond(exchange.client, error: V2Error(.invalidForm, cause: reason))
     }
 
     func rejectCredentials(_ exchange: Exchange) {
-        if exchange.client.usage == nil { V2Usage(exchange, in: ledgers) }
+        count(exchange)
         handler.authLog.v2KeyDenied(
             exchange.path.dropFirst(HTTPRouter.keysPath.count),
             user: access.claimedName(exchange.head), from: exchange.remoteAddress)
@@ -141,7 +142,7 @@ final class V2KeysHandler: Sendable {
     ///
     /// - Parameter reservation: the memory for which the read has waited, if it has.
     private func respondLocally(
-        _ exchange: Exchange, _ read: V2Request, _ caller: Caller,
+        _ exchange: Exchange, _ read: V2Request, _ caller: Caller, _ account: ClientAccount?,
         holding reservation: MemoryReservation? = nil
     ) {
         defer { withExtendedLifetime(reservation) {} }
@@ -149,7 +150,9 @@ final class V2KeysHandler: Sendable {
         let listing: V2Listing
         switch handler.v2.find(read) {
         case .success(let found): listing = found
-        case .failure(let error): return responses.respond(client, error: error)
+        case .failure(let error):
+            account?.count(responseBytes: 0, to: read)
+            return responses.respond(client, error: error)
         }
         let now = handler.clock.now().wall
         var event = listing.event(now: now, isShallow: true)
@@ -163,9 +166,10 @@ final class V2KeysHandler: Sendable {
         }
         if reservation == nil, let bytes = missingBytes(for: event, listing, exchange.memory) {
             return exchange.withMemory(bytes, .responses) {
-                self.respondLocally(exchange, read, caller, holding: $0)
+                self.respondLocally(exchange, read, caller, account, holding: $0)
             }
         }
+        account?.count(responseBytes: event.node.value?.count ?? 0, to: read)
         guard event.node.isDirectory else {
             return responses.respond(client, event: event, memory: exchange.memory)
         }
@@ -181,7 +185,8 @@ final class V2KeysHandler: Sendable {
         }
         responses.respond(
             client, list: list, storeIndex: event.storeIndex, of: handler.v2State,
-            memory: exchange.memory)
+            memory: exchange.memory
+        ) { account?.count(responseBytes: $0, to: read, isFirst: false) }
     }
 
     /// Returns the memory that a response has to wait for; `nil` if it may be sent now. A list
@@ -199,7 +204,7 @@ final class V2KeysHandler: Sendable {
     }
 
     private func write(
-        _ exchange: Exchange, _ request: V2KeysRequest, _ caller: Caller,
+        _ exchange: Exchange, _ request: V2KeysRequest, _ caller: Caller, _ account: ClientAccount?,
         holding reservation: MemoryReservation? = nil
     ) {
         let client = exchange.client
@@ -211,7 +216,7 @@ final class V2KeysHandler: Sendable {
             switch reply {
             case .v2(.success(var event), let raftIndex, let raftTerm):
                 client.audit?.record.isRenewal = event.isRenewal
-                client.usage?.wrote(event)
+                account?.wrote(event)
                 // A user who may only write gets no value that was there before.
                 if !maySee(event, caller) { event.removeValues(exceptNew: !event.isRefresh) }
                 // Only now the key of a POST is known.
@@ -233,12 +238,13 @@ final class V2KeysHandler: Sendable {
     }
 
     private func watch(
-        _ exchange: Exchange, _ request: V2KeysRequest, key: Bytes, _ caller: Caller
+        _ exchange: Exchange, _ request: V2KeysRequest, key: Bytes, _ caller: Caller,
+        _ account: ClientAccount?
     ) {
         let waiter = V2WatchWaiter(
             v2State: handler.v2State, dispatcher: dispatchers.dispatcher(of: exchange.eventLoop),
             responder: exchange.client.responder, isStream: request.operation.stream,
-            memory: exchange.memory, unsent: responses.unsent, usage: exchange.client.usage,
+            memory: exchange.memory, unsent: responses.unsent, account: account,
             isPermitted: { [access] in
                 access.stillPermits(caller, .v2Keys(request.operation, key: key))
             }, maySee: { [self] in maySee($0, caller) })

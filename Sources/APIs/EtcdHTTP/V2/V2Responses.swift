@@ -33,7 +33,7 @@ struct V2Responses: Sendable {
             client, storeIndex: event.storeIndex, raftIndex: raftIndex, raftTerm: raftTerm)
         let parts = V2Responses.parts(of: event, noValueOnSuccess: noValueOnSuccess)
         let status = event.isCreation ? 201 : 200
-        guard let body = begin(parts, status: status, headers, client, memory) else {
+        guard let body = begin(parts, status: status, headers, client.responder, memory) else {
             return
         }
         body.charge = V2ResponseMemory.Charge(.init(of: event), to: memory, in: unsent)
@@ -41,14 +41,19 @@ struct V2Responses: Sendable {
     }
 
     /// Responds with a directory of `store`, which is encoded as fast as the client reads it.
+    ///
+    /// - Parameter onPart: receives the size of each part.
     func respond(
         _ client: ClientResponder, list: V2EventParts, storeIndex: UInt64, of store: V2State,
-        memory: ClientMemory
+        memory: ClientMemory, onPart: @escaping (Int) -> Void
     ) {
         let headers = self.headers(
             client, storeIndex: storeIndex, raftIndex: status.committed.rawValue,
             raftTerm: status.term.rawValue)
-        guard let body = begin(list, status: 200, headers, client, memory) else { return }
+        guard let body = begin(list, status: 200, headers, client.responder, memory, onPart) else {
+            return
+        }
+        body.onPart = onPart
         body.countMemory(beside: store, in: unsent)
         body.write()
     }
@@ -56,18 +61,17 @@ struct V2Responses: Sendable {
     /// Sends the head and the first part. Returns the rest; `nil` if there is none to write.
     private func begin(
         _ parts: consuming V2EventParts, status: Int, _ headers: HTTPHeaders,
-        _ client: ClientResponder, _ memory: ClientMemory
+        _ responder: any HTTPResponder, _ memory: ClientMemory, _ onPart: (Int) -> Void = { _ in }
     ) -> V2LongBody? {
-        let responder = client.responder
         let first = ByteBuffer(bytes: parts.next(for: memory))
-        client.usage?.count(responseBytes: first.readableBytes)
+        onPart(first.readableBytes)
         if parts.isFinished {
             responder.respond(status: status, headers: headers, body: first)
             return nil
         }
         responder.startFinite(status: status, headers: headers)
         responder.write(first)
-        return responder.isOpen ? V2LongBody(parts, client, memory) : nil
+        return responder.isOpen ? V2LongBody(parts, responder, memory) : nil
     }
 
     /// Responds with the result of a local read, and the current commit index and term.
@@ -133,17 +137,16 @@ private final class V2LongBody {
     private var parts: V2EventParts
     private let responder: any HTTPResponder
     private let memory: ClientMemory
-    private let usage: V2Usage?
+    var onPart: ((Int) -> Void)?
     var charge: V2ResponseMemory.Charge?
     /// The store index and the number of written parts when the memory of a list was last counted.
     private var counted: (index: UInt64, parts: Int)?
     private var writtenParts = 0
 
-    init(_ parts: V2EventParts, _ client: ClientResponder, _ memory: ClientMemory) {
+    init(_ parts: V2EventParts, _ responder: any HTTPResponder, _ memory: ClientMemory) {
         self.memory = memory
         self.parts = parts
-        responder = client.responder
-        usage = client.usage
+        self.responder = responder
         responder.onWritable = { self.write() }
     }
 
@@ -168,7 +171,7 @@ private final class V2LongBody {
     func write() {
         while !parts.isFinished, responder.isWritable {
             let part = parts.next(for: memory)
-            usage?.count(responseBytes: part.count)
+            onPart?(part.count)
             responder.write(ByteBuffer(bytes: part))
             writtenParts += 1
         }

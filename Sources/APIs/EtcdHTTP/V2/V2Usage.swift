@@ -9,66 +9,58 @@ import RuntimeCore
 
 import struct NIOHTTP1.HTTPHeaders
 
-/// The client and the keys of one v2 request.
-struct V2Usage {
-    let account: ClientAccount
-    /// `nil` unless the request is a permitted one for keys.
-    let keys: UsedKeys?
-
-    /// Counts a request.
+extension V2KeysHandler {
+    /// Counts a v2 request for its client, and returns the client's account.
     ///
     /// - Parameter user: empty unless the client has proved its name.
     @discardableResult
-    init?(
-        _ exchange: Exchange, in ledgers: ClientLedgers?, user: String = "",
-        operation: V2Request? = nil
-    ) {
-        guard let ledger = ledgers?.ledger(of: exchange.eventLoop) else { return nil }
-        let headers = exchange.head.headers
-        account = ledger.account(
-            of: exchange.head.connection,
-            api: headers.contains(name: CORSPolicy.consoleField) ? .console : .v2,
-            credential: user.isEmpty ? nil : user, user: { user },
-            agent: { headers.first(name: "user-agent") })
-        keys = operation.map { operation in
-            let key = operation.path.dropFirst(V2KeysRequest.keyPrefix.count)
-            guard operation.recursive else {
-                return UsedKeys(key.isEmpty ? [0x2F] : key, isV2: true)
-            }
-            return UsedKeys(
-                key.isEmpty ? [0x2F] : key, rangeEnd: Bytes(key.array + [0x30]), isV2: true)
+    func count(_ exchange: borrowing Exchange, user: String = "", valueBytes: Int = 0)
+        -> ClientAccount?
+    {
+        let credential = user.isEmpty ? nil : user
+        var account = ClientAccount.last(of: exchange.head.connection, .v2, credential: credential)
+        if account == nil {
+            let headers = exchange.head.headers
+            account = ledgers?.ledger(of: exchange.eventLoop)?.account(
+                of: exchange.head.connection,
+                api: headers.contains(name: CORSPolicy.consoleField) ? .console : .v2,
+                credential: credential, user: { user },
+                agent: { headers.first(name: "user-agent") })
         }
-        let use = Use(
-            bytes: exchange.head.target.utf8.count + (operation?.value.count ?? 0),
-            isWrite: operation.map { $0.method != .get && $0.method != .quorumGet } ?? false)
-        count(use, hasKeys: operation?.wait == false)
+        account?.count(Use(bytes: exchange.path.count + valueBytes), at: .now())
+        return account
     }
+}
 
-    /// - Parameter hasKeys: false for a watch, which is no load on its keys.
-    private func count(_ use: Use, hasKeys: Bool) {
-        let now = NIODeadline.now()
-        account.count(use, at: now)
-        if hasKeys, let keys { account.count(use, of: keys, at: now) }
-    }
-
-    func count(responseBytes bytes: Int, isEvent: Bool = false) {
-        count(Use(bytes: bytes, isRequest: false), hasKeys: !isEvent)
+extension ClientAccount {
+    /// Counts a part of a response for the client, and for the keys of its request.
+    func count(responseBytes bytes: Int, to read: borrowing V2Request, isFirst: Bool = true) {
+        count(Use(bytes: bytes, isRequest: false), at: lastUse)
+        count(Use(bytes: bytes, isRequest: isFirst), of: read.usedKeys)
     }
 
     /// Notes the result of a write.
-    func wrote(_ event: V2Event) {
+    func wrote(_ event: borrowing V2Event) {
         guard event.node.expiration != nil, event.action != .delete else { return }
-        account.renewed(v2Key: event.node.key.dropFirst(V2KeysRequest.keyPrefix.count), at: .now())
+        renewed(v2Key: event.node.key.dropFirst(V2KeysRequest.keyPrefix.count), at: .now())
+    }
+}
+
+extension V2Request {
+    var usedKeys: UsedKeys {
+        let key = path.dropFirst(V2KeysRequest.keyPrefix.count)
+        return UsedKeys(
+            key.isEmpty ? Bytes("/") : key,
+            rangeEnd: recursive ? RangeEnd.of(prefix: Bytes(key.array + "/".utf8)) : .empty,
+            isV2: true)
     }
 }
 
 extension V2Event {
     /// Whether the write has only extended a TTL. Many clients do that by writing the same value.
     var isRenewal: Bool {
-        guard let previous, let old = previous.expiration, let new = node.expiration else {
-            return false
-        }
-        return new >= old && previous.isDirectory == node.isDirectory
-            && (node.isDirectory || previous.value == node.value)
+        guard let old = previous?.expiration, let new = node.expiration else { return false }
+        return new >= old && previous?.isDirectory == node.isDirectory
+            && (node.isDirectory || previous?.value == node.value)
     }
 }

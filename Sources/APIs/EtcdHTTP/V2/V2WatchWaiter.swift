@@ -20,7 +20,8 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse, WatchingClient {
     private var watch: V2WatchID?
     private let memory: ClientMemory
     private let unsent: V2ResponseMemory
-    private let usage: V2Usage?
+    private let account: ClientAccount?
+    private var keys = UsedKeys()
     /// The unsent events, oldest first, and their total size.
     private var backlog = CircularBuffer<Pending>(initialCapacity: 0)
     private var backlogBytes = 0
@@ -48,13 +49,13 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse, WatchingClient {
 
     init(
         v2State: V2State, dispatcher: ReplyDispatcher, responder: any HTTPResponder, isStream: Bool,
-        memory: ClientMemory, unsent: V2ResponseMemory, usage: V2Usage?,
+        memory: ClientMemory, unsent: V2ResponseMemory, account: ClientAccount?,
         isPermitted: @escaping () -> Bool,
         maySee: @escaping (V2Event) -> Bool
     ) {
         self.memory = memory
         self.unsent = unsent
-        self.usage = usage
+        self.account = account
         self.isPermitted = isPermitted
         self.maySee = maySee
         self.v2State = v2State
@@ -68,7 +69,8 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse, WatchingClient {
         let token = dispatcher.register(self, timeoutMilliseconds: nil)
         self.token = token
         dispatcher.add(self)
-        usage?.account.add(self)
+        keys = request.usedKeys
+        account?.add(self)
         let outcome = v2State.watch(
             request.path, recursive: request.recursive, stream: isStream, since: request.since,
             address: ReplyAddress(port: dispatcher, token: token))
@@ -138,11 +140,9 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse, WatchingClient {
     }
 
     var watchCount: Int { 1 }
-    var slowWatch: UsedKeys? { backlog.isEmpty ? nil : usage?.keys }
+    var slowWatch: UsedKeys? { backlog.isEmpty ? nil : keys }
 
-    func forEachWatch(_ body: (UsedKeys) -> Bool) {
-        if let keys = usage?.keys { _ = body(keys) }
-    }
+    func forEachWatch(_ body: (UsedKeys) -> Bool) { _ = body(keys) }
 
     func timedOut(token: UInt64) {}
 
@@ -171,7 +171,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse, WatchingClient {
             var rest = parts.take() ?? V2Responses.parts(of: takeEvent())
             let part = rest.next(for: memory)
             if rest.isFinished { charge = nil } else { parts = rest }
-            usage?.count(responseBytes: part.count, isEvent: true)
+            account?.count(Use(bytes: part.count, isRequest: false), at: .now())
             responder.write(ByteBuffer(bytes: part))
             if parts == nil, !isStream || isEnding { end() }
         }
@@ -195,7 +195,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse, WatchingClient {
         if let watch { v2State.cancelWatch(watch) }
         if let token { dispatcher.cancel(token) }
         dispatcher.remove(self)
-        usage?.account.remove(self)
+        account?.remove(self)
         watch = nil
         token = nil
         parts = nil

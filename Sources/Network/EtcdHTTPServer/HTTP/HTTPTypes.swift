@@ -43,6 +43,9 @@ package final class ConnectionInfo: Sendable {
     package let memory: ClientMemory
     /// Completes when the connection has closed; `nil` if that is not known.
     package let closed: EventLoopFuture<Void>?
+    /// What the handler has last counted the connection's requests for. Only the connection's event
+    /// loop may use it.
+    nonisolated(unsafe) package var account: AnyObject?
 
     /// - Parameter memory: the connection's account; `nil` for one without a limit.
     package init(

@@ -222,7 +222,8 @@ extension StampBlock {
         var change = Change()
         change.position = UInt32(revision % RevisionAuthors.blockRevisions)
         change.delay = stamp.time &- time
-        let known = authors.suffix(Self.searchedAuthors).lastIndex(of: stamp.author)
+        let candidates = authors.indices.suffix(Self.searchedAuthors)
+        let known = candidates.last { authors[$0] == stamp.author }
         change.author = UInt32(known ?? authors.count)
         if known == nil { authors.append(stamp.author) }
         changes.append(change)
