@@ -90,8 +90,8 @@ package final class ClientAccount {
     package static func last(
         of connection: ConnectionInfo, _ api: ClientAPI, credential: borrowing String?
     ) -> ClientAccount? {
-        guard let account = connection.account.map({ unsafeDowncast($0, to: ClientAccount.self) })
-        else { return nil }
+        guard let last = connection.account?.value else { return nil }
+        let account = unsafeDowncast(last, to: ClientAccount.self)
         return account.serves(api, credential: credential) ? account : nil
     }
 

@@ -41,7 +41,7 @@ package final class ClientLedger {
         agent: () -> String?
     ) -> ClientAccount {
         let account = find(connection, api, credential: credential, user: user, agent: agent)
-        connection.account = account
+        connection.account?.value = account
         return account
     }
 

@@ -43,9 +43,8 @@ package final class ConnectionInfo: Sendable {
     package let memory: ClientMemory
     /// Completes when the connection has closed; `nil` if that is not known.
     package let closed: EventLoopFuture<Void>?
-    /// What the handler has last counted the connection's requests for. Only the connection's event
-    /// loop may use it.
-    nonisolated(unsafe) package var account: AnyObject?
+    /// What the handler has last counted the connection's requests for; `nil` without `closed`.
+    package let account: NIOLoopBoundBox<AnyObject?>?
 
     /// - Parameter memory: the connection's account; `nil` for one without a limit.
     package init(
@@ -53,6 +52,7 @@ package final class ConnectionInfo: Sendable {
         commonName: String? = nil, memory: ClientMemory? = nil, closed: EventLoopFuture<Void>? = nil
     ) {
         self.closed = closed
+        account = closed.map { .makeEmptyBox(valueType: AnyObject.self, eventLoop: $0.eventLoop) }
         self.memory = memory ?? ClientMemory(client: remoteAddress)
         self.remoteAddress = remoteAddress
         host = remoteAddress.isEmpty ? "unix socket" : remoteAddress.withoutPort
