@@ -82,7 +82,6 @@ function searchText({ name = {}, watches = [], leases = [] }) {
 export class Clients {
     #title = h('h1', {}, t('Clients'));
     #read = readAt(() => this.#refresh(true));
-    #pause = button(t('Pause'), () => this.#togglePause(), { 'aria-pressed': 'false' });
     #notes = h('div', { class: 'warnings', role: 'alert' });
     #rankings = rankings();
     #toSizes = button(t('Largest keys') + ' ↓', () => this.#rankings.largest.scrollIntoView());
@@ -96,7 +95,7 @@ export class Clients {
     element = h(
         'div',
         { class: 'clients' },
-        h('header', {}, this.#title, this.#read.element, this.#pause, this.#toSizes),
+        h('header', {}, this.#title, this.#read.element, this.#toSizes),
         this.#notes,
         this.#rankings.busiest,
         h(
@@ -117,7 +116,6 @@ export class Clients {
     #failure;
     #page = 0;
     #wantsSizes = true;
-    #isPaused = false;
     #isClosed = false;
     /** When the latest refresh began; infinite until it has ended. */
     #refreshTime = 0;
@@ -131,7 +129,7 @@ export class Clients {
     }
 
     update() {
-        if (!this.#isPaused && Date.now() - this.#refreshTime >= refreshMilliseconds) this.#refresh(false);
+        if (Date.now() - this.#refreshTime >= refreshMilliseconds) this.#refresh(false);
     }
 
     close() {
@@ -144,12 +142,6 @@ export class Clients {
         this.#refreshTime = Infinity;
         await Promise.all([this.#readList(), this.#readRankings()]);
         this.#refreshTime = time;
-    }
-
-    #togglePause() {
-        this.#isPaused = !this.#isPaused;
-        this.#pause.setAttribute('aria-pressed', String(this.#isPaused));
-        this.update();
     }
 
     #ask() {
@@ -187,7 +179,7 @@ export class Clients {
             this.#showNotes();
             if (!report.sizes?.partial) return;
             this.#wantsSizes = true;
-            setTimeout(() => document.hidden || this.#isPaused || this.#readRankings(), measureMilliseconds);
+            setTimeout(() => document.hidden || this.#readRankings(), measureMilliseconds);
         } catch (failure) {
             this.#wantsSizes ||= sizes;
             if (v3.isDenial(failure)) this.#deny();

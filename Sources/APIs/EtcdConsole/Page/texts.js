@@ -128,7 +128,6 @@ const chinese = {
     'Part of a name': '键名的一部分',
     'Password': '密码',
     'Path': '路径',
-    'Pause': '暂停',
     'Peer URLs': '成员间通信地址',
     'Plots': '图表',
     'Prefix': '前缀',
