@@ -597,40 +597,23 @@ def test_each_alias_has_a_hook_of_its_own(server, tmp_path):
     parent, account = parent_chart(tmp_path, "etcd", "meta"), tmp_path / "account"
     account.mkdir()
 
-    def upgrade():
-        return helm("upgrade", "--install", "--no-hooks", RELEASE, parent, configuration=server.configuration)
-
     def hook(*values):
         return server.run_hook(render(*values, chart=parent), account)
 
-    def create(path, item):
-        status, text = server.request(path, item)
-        assert status == 201, text
-
-    # Earlier versions of the chart gave each cluster of a release the same selector.
-    sets = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets"
-    [old] = of_kind(render("etcd.enabled=false", chart=parent), "StatefulSet")
-    for labels in labels_in(old):
-        labels["app.kubernetes.io/name"] = "etcd-swift"
-    old["metadata"]["annotations"] = {"meta.helm.sh/release-name": RELEASE, "meta.helm.sh/release-namespace": NAMESPACE}
-    create(sets, old)
-    assert "kubectl -n store delete statefulset shop-meta" in upgrade().stderr
-    assert not server.list("api/v1", "services")
-    assert "fullnameOverride=shop-meta" in hook("etcd.enabled=false", "meta.nameOverride=other").stderr
-    assert server.request(f"{sets}/shop-meta", {"kind": "DeleteOptions"}, "DELETE")[0] == 200
-
     for _ in range(2):
-        succeeded(upgrade())
+        succeeded(helm("upgrade", "--install", "--no-hooks", RELEASE, parent, configuration=server.configuration))
     for members in server.list("apis/apps/v1", "statefulsets"):
         pod = pod_of(members, 0)
         pod["metadata"]["labels"]["statefulset.kubernetes.io/pod-name"] = pod["metadata"]["name"]
-        create(f"/api/v1/namespaces/{NAMESPACE}/pods", pod)
+        status, text = server.request(f"/api/v1/namespaces/{NAMESPACE}/pods", pod)
+        assert status == 201, text
     for alias, other in itertools.permutations(["etcd", "meta"]):
         succeeded(hook(f"{other}.enabled=false"))
         assert f"fullnameOverride=shop-{alias}" in hook(f"{other}.enabled=false", f"{alias}.nameOverride=other").stderr
     assert len(server.list("api/v1", "secrets?fieldSelector=type=kubernetes.io/tls")) == 2
     # Only the pod still has the previous directory.
-    assert server.request(f"{sets}/shop-meta", {"kind": "DeleteOptions"}, "DELETE")[0] == 200
+    path = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/shop-meta"
+    assert server.request(path, {"kind": "DeleteOptions"}, "DELETE")[0] == 200
     assert "cannot change" in hook("etcd.enabled=false", "meta.env.ETCD_DATA_DIR=/other").stderr
 
 

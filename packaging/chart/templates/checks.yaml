@@ -8,11 +8,6 @@
 {{- fail (printf "the charts %s and %s would both name their cluster %s; set fullnameOverride for the chart that you are adding" . $.Chart.Name $name) }}
 {{- end }}
 {{- $_ := set .Release (print "etcd-swift/" $name) .Chart.Name }}
-{{- /* Helm would update the services before the update of the StatefulSet fails. The services would then select no pod. */}}
-{{- $label := dig "spec" "selector" "matchLabels" "app.kubernetes.io/name" "" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
-{{- if and (eq $label "etcd-swift") (include "etcd-swift.labelSuffix" .) }}
-{{- fail (printf "the StatefulSet %s has the selector of an earlier chart version, and Kubernetes cannot change a selector. Stop its members with \"kubectl -n %s delete statefulset %s\", and repeat this command; first see kubernetes.md#upgrade-from-an-earlier-chart-version" $name .Release.Namespace $name) }}
-{{- end }}
 {{- if and .Values.tls.requireClientCertificates (not .Values.tls.clientSecret) }}
 {{- fail "tls.requireClientCertificates needs tls.clientSecret" }}
 {{- end }}
