@@ -1,21 +1,69 @@
 #!/bin/bash
-# Measures the portable program beside etcd and prints ratios. scripts/README.md has the settings.
-# Usage: scripts/bench.sh [ROW]...                         three members, as production runs them
-#        scripts/bench.sh features [PATTERN]...            each feature, the worst ratio first
-#        scripts/bench.sh large [v3|v2|sizes]              pauses, memory and file size with much data
-#        scripts/bench.sh scale|space|hostile              one member, for sizing
-#        scripts/bench.sh store                            three members of ours with 10 GB each
-#        scripts/bench.sh cold                             a database larger than the memory
-#        scripts/bench.sh fleet                            30 000 clients, and their reconnect storms
-#        scripts/bench.sh overload [ROW]...                many clients or much data, on members with 512 MiB
-#        scripts/bench.sh life [3.4|3.7]...                the whole life of a full cluster, with 128 MiB
-#        scripts/bench.sh catchup [ROW]...                 a member catches up over a slow link
-#        scripts/bench.sh archive                          puts with an archive, and its replay
-#        scripts/bench.sh chart                            draws the chart of the README
-#        scripts/bench.sh cores [ROW]...                   one member on 1, 2, 4 ... cores
-#        scripts/bench.sh etcd-tool [ROW]...               with etcd's load tool, ETCD_BENCHMARK
+# Runs the benchmarks in Tests/Benchmarks. `scripts/bench.sh --help` lists them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+
+usage() {
+    cat <<'END'
+Usage: scripts/bench.sh [NAME] [ARGUMENT]...
+       scripts/bench.sh NAME --help    describes the rows, variables and columns of one benchmark
+
+Measures the portable program, mostly beside etcd. The clients share the machine with the members,
+so run nothing else on it.
+
+Benchmarks:
+  main [ROW]...          throughput, latency, CPU time and memory of three members; the default
+  features [PATTERN]...  the speed of each feature through each interface
+  chart                  the figures and the chart of the README
+  etcd-tool [ROW]...     throughput, latency and CPU time, with etcd's own load tool
+  cores [ROW]...         one member on 1, 2, 4 ... cores
+  large [v3|v2|sizes]    pauses, memory and file size with much data
+  scale                  how costs grow with the number of keys and the size of values
+  store                  three of our members with gigabytes of values
+  cold                   one member whose database is larger than its memory
+  fleet                  memory, notifications and reconnect storms with 30 000 clients
+  overload [PATTERN]...  whether clients or their data can kill a member, or cause an election
+  life [3.4|3.7]...      whether full members with 128 MiB survive restarts, repairs and a restore
+  catchup [ROW]...       whether a member catches up over a slow link, while a client writes
+  space                  the file size, alarms and latency under a quota
+  archive                the cost of the archive for puts, and the speed and memory of its replay
+  hostile                the latency of normal clients during attacks
+
+Common variables:
+  BENCH_SECONDS      the length of one run (4; 0.3 in features)
+  BENCH_REPEATS      the number of runs, of which the median is shown (3; 1 in large and scale)
+  BENCH_PROGRAMS     the programs to measure ("etcd ours"), in main, features, etcd-tool, cores,
+                     large v3, large v2, cold, fleet, overload and catchup
+  BENCH_DISK_DIR     where the members keep their data (.build/bench)
+  ETCD_V3_REFERENCE  a directory with etcd and its tools (ETCD_REFERENCE_3_7, ETCD_REFERENCE_3_6, or
+                     else etcd 3.5.1 from PyPI)
+  ETCD_SWIFT_BINARY, LOAD_GENERATOR
+                     the absolute paths of programs that are already built (built by this script)
+END
+}
+
+# Prints the docstrings of these modules. It does not import them, because they need the Python environment.
+describe() {
+    python3 - "$@" <<'END'
+import ast, pathlib, sys
+sources = (pathlib.Path(f"Tests/Benchmarks/{name}.py").read_bytes() for name in sys.argv[1:])
+print(*(ast.get_docstring(ast.parse(source)) for source in sources), sep="\n\n")
+END
+}
+
+if [[ " $* " == *" --help "* || " $* " == *" -h "* ]]; then
+    case $1 in
+    -h | --help) usage ;;
+    scale | space | hostile | store | cold | fleet | archive | chart | cores | catchup | life) describe "v3$1" ;;
+    overload) describe v3overload overload_floods overload_stored ;;
+    features) describe features ;;
+    large) describe v3large v3sizes v2large ;;
+    etcd-tool) describe v3tool ;;
+    *) describe v3bench v3disks v3services ;;
+    esac
+    exit
+fi
+
 scripts/install.sh iproute2 libssl-dev openssl strace
 # The newest etcd available; without any of these, that of the Python environment.
 export ETCD_V3_REFERENCE=${ETCD_V3_REFERENCE:-${ETCD_REFERENCE_3_7:-${ETCD_REFERENCE_3_6:-}}}
@@ -48,6 +96,7 @@ large)
     ;;
 etcd-tool) exec "$venv/bin/python" Tests/Benchmarks/v3tool.py "${@:2}" ;;
 esac
+if [ "${1:-}" = main ]; then shift; fi
 loads=() disks=() services=
 for row; do
     case $row in

@@ -1,5 +1,28 @@
-"""Times each feature through each interface, ours beside etcd, and prints the worst ratio first. The programs take
-turns. The arguments are names or patterns of the rows in feature_rows.py. Started by scripts/bench.sh features."""
+"""Usage: scripts/bench.sh features [PATTERN]...
+
+Times about 120 operations through gRPC, the JSON gateway, the v2 API, the proxies and the commands,
+and prints the worst ratio first. That takes about 8 minutes. Our program and etcd take turns, and
+the v2 rows run beside Debian's etcd 3.4. Each row checks its results. If a row fails, the run
+continues, and its exit code is 1.
+
+The arguments are names or patterns of the rows in Tests/Benchmarks/feature_rows.py:
+  BENCH_BASELINE=/tmp/old-etcd-swift scripts/bench.sh features 'v2-put*' grpc-hash
+
+Variables:
+  BENCH_BASELINE  another build of our program, which runs as a third program
+  BENCH_SEED      selects the inputs: JSON of 200 bytes or 100 KB, in random order (1)
+  BENCH_SCALE     multiplies the numbers of keys and the 100 KB (1)
+
+Columns:
+  ×                 our speed divided by etcd's
+  before ×          the baseline's speed divided by etcd's
+  ÷ before          our speed divided by the baseline's
+  spread %          the range of the runs, relative to their median, for etcd and for ours
+  ÷ floor           our latency divided by the floor, which `scripts/bench.sh main --help` explains;
+                    one member needs one round trip, and a proxy another
+  client %, disk %  the client's CPU time and our leader's fsyncs, relative to the wall time
+  bound by          which of these two reaches 50 % with one client, or 80 % with many; or what
+                    stands in for etcd"""
 
 import contextlib
 import dataclasses

@@ -1,6 +1,33 @@
-"""The rows `flood-*` of v3overload.py, which check that no client can silence Raft. Clients without
-credentials flood all members, while the small client talks to a follower. Each row has new members,
-because the queued requests of one flood would count against the next."""
+"""The rows flood-* of `scripts/bench.sh overload` check that no client can silence Raft. Clients
+without credentials flood all three members for six seconds, while the small client talks to a
+follower. The members use mTLS with each other, except in the rows flood-peer-*. Each row has new
+members, because the queued requests of one flood would count against the next.
+
+Rows:
+  flood-metrics-N, flood-metrics-gzip-N
+                         /metrics on the metrics port
+  flood-metrics-http2-N  /metrics with gzip on the client port, over HTTP/2 with TLS
+  flood-health-N         /health, /readyz and /livez on the metrics port
+  flood-pages-N          /version, /debug/vars, the console's files, v2 members and statistics, a 404
+  flood-console-N        the console's status and findings, and /members/waiting
+  flood-grpc-N, flood-json-N
+                         Status and MemberList, and over gRPC also the health check
+  flood-authenticate-N   a wrong password; the only rows with authentication enabled
+  flood-websocket-N      WebSocket pings
+  flood-peer-pages-N     the version, members, status and probe of a plain peer port
+  flood-peer-services-N  its hashes, leases, promotions and downgrade status
+  flood-handshake-client, flood-handshake-peer
+                         400 handshakes at a time on an mTLS port, abandoned after the member's
+                         certificate
+  flood-close            up to 30 000 watchers without TLS close at once; there is no memory limit
+
+N is the number of connections to each member: 1 with 3 000 requests in progress, or 400 with 20
+each. etcd responds with 404 to the paths that it lacks, such as those of the console.
+
+The column "responses" counts what the flood has received, including errors. The column "puts" and
+the latencies are those of the small client, which makes at most 20 puts a second. The script fails
+if one of our members is killed, the term changes, or the lease is lost. It also fails if no put
+succeeds within ten seconds after the flood. The column "elections" then has a dash."""
 
 import asyncio
 import contextlib

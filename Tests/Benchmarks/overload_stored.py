@@ -1,5 +1,31 @@
-"""The rows `stored-*` of v3overload.py, which check that a cluster survives whatever it has
-accepted. Each row fills three members until they refuse, and then runs the other STEPS."""
+"""The rows stored-* of `scripts/bench.sh overload` check that a cluster survives whatever it has
+accepted. Each row fills three members until they refuse a write, with NOSPACE or with error 300 of
+the v2 API. The quota is 16 GiB, so only the memory can be the reason. The fill also ends at a cap,
+which grows with the smallest memory limit. BENCH_MEMORY_MIB="256 256 512" gives each member its own
+limit; the kernel may kill a minority with less memory.
+
+Rows, with their caps for 256 MiB:
+  stored-delete     keys of 48 bytes, with values of 8 bytes     1 million
+  stored-values     values of 100 KB                             384 MiB
+  stored-keys       the same keys as stored-delete               6.7 million
+  stored-leases     leases without keys                          2.7 million
+  stored-v2         v2 keys with values of 1 KB                  380 000
+  stored-one-lease  keys of 48 bytes, all on one lease           6.7 million
+  stored-long-keys  keys of 1 KB                                 380 000
+  stored-revisions  revisions of 128 keys, without a compaction  34 million
+
+After the fill, each row has these steps. The script prints the time of each step, and the peak of
+each member's anonymous memory.
+  start    all members are killed and restarted, and the script counts the items of each
+  backup   etcdctl saves a snapshot of the leader
+  replace  the follower with the least memory is removed, and is added again without data
+  delete   the client revokes the leases, or deletes all keys with one request
+  compact  the client compacts all history
+  write    the client retries one write for 60 s, without `defrag` or `alarm disarm`
+
+A watcher must get every event of a v3 delete. A row fails and ends if a step fails, a member is
+killed, or a member has fewer items than were acknowledged. To run the rows with Debian's etcd 3.4,
+set ETCD_V3_REFERENCE=/usr/bin."""
 
 import contextlib
 import dataclasses

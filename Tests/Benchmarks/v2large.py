@@ -1,5 +1,15 @@
-"""Measures the pauses and the memory of three members with many v2 keys, beside Debian's etcd 3.4. There is no TLS,
-and all clients talk to the leader. Started by scripts/bench.sh large v2."""
+"""Usage: scripts/bench.sh large v2
+
+Measures the pauses and the memory of three members with 400 000 v2 keys (BENCH_KEYS) in one
+directory, beside Debian's etcd 3.4. There is no TLS, and all clients talk to the leader.
+
+The script writes the keys, refreshes their TTLs, saves a backup, adds a member, lets up to 100 000
+more keys expire in one second, restarts a follower, and lists and deletes the directory.
+
+Figures:
+  pause   the highest latency of a client that writes 20 times a second, including its retries
+  steady  the memory of the largest member, ten seconds after the refresh
+  peak    the peak memory of the largest member before the restart"""
 
 import concurrent.futures
 import contextlib

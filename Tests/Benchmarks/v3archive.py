@@ -1,5 +1,8 @@
-"""Measures the archive for point-in-time recovery on three members of ours: what it costs puts, and how fast and
-with how much memory a restore replays it. Started by scripts/bench.sh archive."""
+"""Usage: scripts/bench.sh archive
+
+Measures the archive for point-in-time recovery on three of our members: what it costs puts, and how
+fast and with how much memory a restore replays it. The archive holds a million puts (BENCH_ENTRIES)
+of 256 random bytes."""
 
 import contextlib
 import os

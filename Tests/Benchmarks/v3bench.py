@@ -1,6 +1,56 @@
-"""Measures our program beside etcd as production runs them: three members on a disk, mutual TLS for
-clients and peers, and a user with a role. Each run has a new cluster, and the programs take turns, so
-that a noisy machine hurts both. Started by scripts/bench.sh, whose arguments select ROWS."""
+"""Usage: scripts/bench.sh [main] [ROW]...
+
+Measures the throughput, p99 latency, CPU time and memory of three members, ours beside etcd, in
+about 20 minutes. The members run as in production: on a disk, with mTLS for clients and peers. The
+clients authenticate by their certificate, as a user with a role. Each run has a new cluster, and
+the programs take turns, so that a noisy machine hurts both.
+
+Each workload is a row of the result. To run only some rows, name them. Unless a rate is given, a
+client sends its next request as soon as it has the response. Keys have 32 bytes. Values have 256
+bytes, unless a size is given.
+
+Rows:
+  put, put-4k       100 clients put, on ten connections to all members.
+  range             The same clients make linearizable reads of one key each.
+  put-1-client, range-1-client
+                    One client is connected to the leader.
+  keep-alive        20 clients send keep-alives, on one connection to the leader. Each keep-alive has
+                    a new stream, which is cancelled after the response, as with KeepAliveOnce of
+                    etcd's Go client.
+  put-1m, put-100k  One client of the leader puts large values, beside 20 small puts a second.
+  snapshot          Root fetches snapshots with 100 MB of values, beside 20 small puts a second.
+  kubernetes        60 clients make guarded transactions of 2 to 8 KB, beside lists of five pages of
+                    500 objects a second. A transaction counts when its event, with the previous
+                    value, has reached a prefix watch on every member.
+  leases            The row put, while 100 streams keep 100 000 leases (BENCH_LEASES) with a TTL of
+                    30 s alive. It runs once, and ten times as long as other rows. A lease is lost if
+                    the cluster does not list it at the end.
+  follower          One client puts through a follower.
+  slow-leader       The same, while strace delays each fsync of the leader by 200 ms.
+  failover          The leader is killed five times in one cluster. One client puts through a
+                    follower, with a timeout of 250 ms. The result is the median pause of its writes.
+  mixed             The rows leases, range and keep-alive at once, with automatic compaction. It runs
+                    only on request, once, and 75 times as long as other rows.
+  mixed-slow        Counts the elections in the row mixed while every fsync takes 200 ms. It runs
+                    only on request. BENCH_LEASES=5000 shortens its setup.
+
+Figures:
+  ×          our figure divided by etcd's
+  CPU time   that of all members, divided by the operations in the row's first line
+  memory     without the pages of memory-mapped files
+  elections  how much the Raft term has risen
+
+Below the table stand the CPU time of each of our threads in the row put, and the throughput at
+which the busiest thread would fill a core. If a thread borrows the consensus role, that time counts
+for the borrowing thread. Then follow the figures of slow-leader divided by those of follower.
+
+The rows with one client are also compared with the machine's floor: the lowest latency that its
+network and disk allow, as floor.py measures it after the rows.
+  - A read needs two round trips over the loopback interface. They are measured without TLS, and
+    include the few microseconds that Python takes.
+  - A put also needs an fsync on a quorum. Three processes write and fsync a record at once, each in
+    a file of zeros on the members' disk. The time counts until the first process and one of the
+    other two have finished."""
 
 import contextlib
 import dataclasses

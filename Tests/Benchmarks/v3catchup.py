@@ -1,5 +1,33 @@
-"""Checks that a member behind a slow link catches up while a client writes, ours beside etcd. All members have
-limited memory. The arguments are names of rows. Started by scripts/bench.sh catchup."""
+"""Usage: scripts/bench.sh catchup [ROW]...
+
+Checks that a member catches up over a link of 12 MB/s, while a client puts 3 MB/s in values of
+50 KB, ours beside etcd. That takes about 20 minutes. Each row has three new members with a database
+of 0.7 GB (BENCH_GIGABYTES). Each member runs in a control group with 512 MiB (BENCH_MEMORY_MIB).
+The link connects two network namespaces, so the script needs root.
+
+Rows:
+  join           a fourth member starts with --join
+  join-defaults  the same with the default flags
+  replace        a follower is killed, and a new member starts with --replace
+  leader-killed  as join, but the leader is killed and restarted halfway through the snapshot
+  return         a follower is stopped while 2/7 of the database are written, and then returns
+
+The rows join, replace and leader-killed use --snapshot-count 1000 --snapshot-catchup-entries 500.
+They show dashes for an etcd that lacks the second flag, such as 3.5.1. With etcd, the script adds
+and promotes the learner.
+
+Columns:
+  seconds            the time from the start of the member until it serves a linearizable read
+  snapshots          the snapshots that leaders have begun to send
+  killed, elections  the members that have ended by themselves, and the new terms with a leader
+  before, leader     the leader's anonymous memory before the member starts, and any leader's peak
+  member             the peak of the member that catches up
+  snapshot, entries  the p99 latency of a small client while a snapshot is on its way, and for the
+                     rest of the time
+
+A row ends when a member ends, or after 240 s (BENCH_DEADLINE). The script fails if our member does
+not catch up, or if one of our members ends. It also fails after any election, except for one in
+leader-killed."""
 
 import concurrent.futures
 import contextlib

@@ -1,5 +1,8 @@
-"""Measures the rows of v3bench.py that the README shows, and draws them as bars beside etcd's. Started by
-scripts/bench.sh chart."""
+"""Usage: scripts/bench.sh chart
+
+Measures the rows put, range and put-1-client of the main benchmark, which the README shows. Prints
+the figures, and draws them as bars beside etcd's in .build/bench/benchmark.svg. That takes about
+2 minutes. To publish the chart, see scripts/README.md#the-chart-in-the-readme."""
 
 import pathlib
 

@@ -1,6 +1,15 @@
-"""Measures one member whose database is larger than its memory, ours beside etcd: a start with an empty
-page cache, gets, paged lists, a watch that catches up, a backup and a compaction, beside a small writer.
-Half of the database is history. Started by scripts/bench.sh cold."""
+"""Usage: scripts/bench.sh cold
+
+Measures one member whose database is larger than its memory, ours beside etcd, in about 6 minutes.
+The script fills the member with 4 GB (BENCH_GIGABYTES) in values of 10 to 20 KB, half of which are
+history. The disk needs twice that much free space, and the data is deleted at the end.
+
+The script then kills the member, drops its files from the page cache, and starts it in a control
+group with 512 MiB of memory (BENCH_MEMORY_MIB). That needs root; the value 0 sets no limit.
+
+It measures the startup, gets, paged lists, a backup, a watch that reads the last quarter of the
+database, and a compaction of all history. Meanwhile, one client puts 50 small values a second. If
+the kernel kills the member for its memory, the step fails, and the member is started again."""
 
 import contextlib
 import os

@@ -1,6 +1,29 @@
-"""Measures one member on 1, 2, 4 … cores, ours beside etcd, with the TLS and the users of v3bench.py.
-One member is enough, because the work that can use more cores is that for its own clients, and two more
-members would leave it a third of the machine. Started by scripts/bench.sh cores, whose arguments select ROWS."""
+"""Usage: scripts/bench.sh cores [ROW]...
+
+Measures one member on 1, 2, 4 … cores, ours beside etcd, with the TLS and the users of the main
+benchmark. Each number of cores takes about 3 minutes. One member is enough, because the work that
+can use more cores is that for its own clients, and two more members would leave it a third of the
+machine.
+
+The member is limited by its CPU affinity and by GOMAXPROCS. BENCH_THREADS="2 16" selects the
+numbers of cores. Above the number that the machine has, only GOMAXPROCS grows.
+
+Several load generators run on the remaining cores. If fewer than half as many cores remain as the
+member has, the generators run on all cores. They open two connections for each thread of the
+member, and at least 32 in total.
+
+Rows:
+  serializable, linearizable, put
+                ten concurrent calls for single keys on each connection
+  token         serializable with an authentication token; only on request
+  list          each connection lists 4 096 keys (1.2 MB)
+  authenticate  half of the connections authenticate, each user only once, so bcrypt runs every time
+  watch         counts events; each put causes 1 024
+  put-by-lists  put beside the load of list
+
+A second table has the CPU time of our serial threads, whose work cannot be spread over several
+cores, and the throughput at which the busiest of them would fill a core. That throughput is an
+upper bound for any number of cores. The output says what the bound leaves out."""
 
 import contextlib
 import math

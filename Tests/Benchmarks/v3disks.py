@@ -1,5 +1,10 @@
-"""Measures what one slow or frozen disk does to a cluster of three, beside etcd. The runs mostly
-wait, so they run side by side. Started by scripts/bench.sh, whose arguments select ROWS."""
+"""Two rows of the main benchmark measure what one slow or frozen disk does to three members without
+TLS. They show the medians of five clusters, which mostly wait and therefore run side by side.
+
+  slow-disk    The leader's fsyncs take 200 ms, under up to five puts a second. The row measures the
+               time until another member leads, and the latencies after that.
+  frozen-disk  The fsyncs of the leader or of a follower hang for 20 s. Meanwhile, eight leases with
+               a TTL of 5 s are kept alive, each through one member. The row counts the lost leases."""
 
 import concurrent.futures
 import contextlib

@@ -1,6 +1,21 @@
-"""Measures three members with tens of thousands of clients, each with its own mTLS connection, a lease
-and a watch: memory, the time to notify all, and the reconnect storms after the leader is killed and in
-a rolling restart. Started by scripts/bench.sh fleet."""
+"""Usage: scripts/bench.sh fleet
+
+Measures the memory, the time to notify all clients, and reconnect storms, in about 20 minutes. The
+cluster of the main benchmark runs with 7 500, 15 000 and 30 000 clients, and the script calculates
+the figures for 100 000. It uses fewer clients if the hard limit of open files is below 20 000.
+
+Each client has its own mTLS connection, a lease with a TTL of 60 s, and a watch on a shared prefix.
+The script kills the leader, and then restarts each member in turn. A client tries the member with
+the fewest connections first, then the others, and then waits for gRPC's backoff. It is "back" when
+it has seen a change that was made after the member ended. If that takes over 90 s, the run ends.
+
+A lease is lost if a member does not know it, or if no keep-alive succeeds for a whole TTL. The
+script fails if our members lose a client, a lease or an event, or hold a needless election.
+
+Variables:
+  BENCH_CLIENTS     other numbers of clients, such as "1000 2000"
+  BENCH_CONNECTING  how many clients connect at a time, because they share two threads (3000);
+                    0 sets no limit"""
 
 import contextlib
 import math

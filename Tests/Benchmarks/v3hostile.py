@@ -1,6 +1,10 @@
-"""Measures how hostile clients affect honest ones: the latency of puts and reads at a modest, fixed rate, first alone
-and then during each attack, and the memory that the attack costs the member. Attackers run at idle priority, as if they
-had their own machines. Started by scripts/bench.sh hostile."""
+"""Usage: scripts/bench.sh hostile
+
+Measures how hostile clients affect honest ones: the latency of puts and reads at a modest, fixed
+rate, first alone and then during each attack, and the memory that the attack costs the member.
+
+The attacks are 10 000 idle connections (BENCH_IDLE), slow headers, rapid resets, HPACK bombs and
+endless CONTINUATION frames. The attackers run at idle priority, as if they had their own machines."""
 
 import os
 import random

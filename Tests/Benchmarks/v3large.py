@@ -1,6 +1,8 @@
-"""Takes a member with many keys through what operators do, ours beside etcd: restarts, a backup and
-its restore, a new member, a compaction. Prints for each step its time, the memory, and the latency of
-a client that writes meanwhile. Started by scripts/bench.sh large."""
+"""Usage: scripts/bench.sh large [v3]
+
+Takes a member with a million keys (BENCH_KEYS) through what operators do, ours beside etcd:
+restarts, a backup and its restore, a new member, and a compaction. For each step, it prints the
+time, the memory, and the latency of a client that writes meanwhile."""
 
 import contextlib
 import os

@@ -1,5 +1,23 @@
-"""Leads five full members with little memory through the whole life of a cluster. The kernel must kill nobody, and
-nothing may be lost. The arguments are cluster versions. Started by scripts/bench.sh life."""
+"""Usage: scripts/bench.sh life [3.4|3.7]...
+
+Leads five full members with little memory through the life of a cluster, at the given cluster
+versions, in about 4 minutes. It needs root, Debian's etcd 3.4, and ETCD_REFERENCE_3_7. Each member
+runs in a control group with 128 MiB (BENCH_MEMORY_MIB). Backups, the archive, the scrub, the
+comparison and a client that writes v2 keys run all the time.
+
+Steps:
+  fill               v2 and v3 keys take 90 % of the share of stored data
+  snapshot           each member saves a snapshot
+  kill               all members are killed and restarted
+  scrub, comparison  all members verify their files and their keys
+  repair             a follower repairs its destroyed database
+  replace            a follower is replaced
+  two_return         two followers return at once, and both need a snapshot
+  visit              a follower runs etcd, without a limit, until that has saved a snapshot
+  restore            a tool with the same limit restores all members from a backup and the archive
+
+The script prints the highest peak of anonymous memory in each step. A version fails and ends if the
+kernel kills a process, a step fails, or a member lacks an acknowledged key of either API."""
 
 import contextlib
 import random

@@ -1,6 +1,52 @@
-"""Checks that no load of clients kills a member with limited memory, ours beside etcd. overload_rows.py has
-the loads, overload_floods.py those that must not cause an election, and overload_stored.py those that
-fill the members. The arguments are names or patterns of rows. Started by scripts/bench.sh overload."""
+"""Usage: scripts/bench.sh overload [PATTERN]...
+
+Checks that no load of clients kills a member, ours beside etcd. That takes about 30 minutes, and
+about 20 for the rows stored-*. Each row has three new members, each in a control group with 512 MiB
+(BENCH_MEMORY_MIB), which needs root. A gRPC proxy gets its own group. To run only some rows, give
+names or patterns:
+  scripts/bench.sh overload writers 'grpc-*-slow'
+
+Rows (Tests/Benchmarks/overload_rows.py has all numbers):
+  known-config         400 watchers on all members share 1 Gbit/s, while 100 KB are written 100 times
+  known-paused         200 watchers pause during those puts, and then read 100 KB/s each
+  known-lists          70 lists of 40 MB share 1 Gbit/s for 12 s
+  known-delete         50 watchers with prev_kv see one request delete 100 000 keys
+  API-watch-SIZE-PACE  200 to 400 watchers; API is grpc, json, websocket, v2 or proxy
+  API-list-SIZE-PACE   70 to 200 lists; API is grpc, json, v2 or proxy
+  API-upload-PACE      600 requests of 1 MB, which write nothing; API is grpc or json
+  snapshot-PACE        70 snapshots
+  handshake-PACE       2 500 TLS handshakes, of which a tenth are finished
+  writers              400 puts of 1 MB on all members
+  gets                 1 000 slow gets of one such value
+  sorted-list          100 slow lists of 10 MB, sorted by value
+  txn-read, txn-write  100 such lists in a transaction
+  delete-prev-kv       30 stuck clients delete 5 MB each, and ask for the values
+  catch-up-SIZE        400 slow watchers start at revision 1
+  list-beside-churn    100 lists are stuck for 12 s, while their keys are overwritten and compacted
+
+SIZE is large for a few values of 100 KB or 1 MB, or small for many of 1 or 2 KB. PACE is fast, slow
+or stuck. Slow and stuck clients become fast three seconds after the last write, so that their
+responses can be checked.
+
+Each client has its own connection, usually to the leader. It retries after UNAVAILABLE or a closed
+connection, and a watcher resumes at its next revision. Beside each load, a small client keeps a
+lease of 5 s alive, and puts and gets a key. A row ends one second after a server is killed, or
+after 60 s (BENCH_DEADLINE). BENCH_SCALE=0.1 runs a tenth of the clients.
+
+Columns:
+  killed           the members and proxies that have ended
+  MiB, sockets     the peaks of anonymous memory and of socket buffers in one server, in MiB
+  done, failed     the clients that have completed their work, and all other clients
+  retries, missed  the retries and the skipped events of all clients
+  lease, worst ms  the small client's lease and its highest latency
+  db MiB           the largest database file
+
+Socket buffers count against the limit only with version 2 of control groups. If etcd has no v2 API,
+the v2 rows use Debian's etcd 3.4, or show dashes.
+
+The script fails if one of our servers is killed, a watcher misses an event, or the lease is lost.
+It also fails if fewer clients complete than with etcd. Where etcd has not run, all clients must
+complete."""
 
 import asyncio
 import collections

@@ -1,6 +1,16 @@
-"""Measures how costs grow with the number of keys and the size of values, ours beside etcd: CPU per
-operation, start, snapshot, memory and file. Prints tables and draws the curves. Started by
-scripts/bench.sh scale."""
+"""Usage: scripts/bench.sh scale
+
+Measures how costs grow with the number of keys and the size of values, ours beside etcd: the CPU
+time for a put, a range, a transaction and a watch event, and the startup, a snapshot, the memory
+and the file size. Requests choose their keys in random order.
+
+The points of the curves are 10⁴ to 10⁷ keys of 256 bytes, and 100 MB in values of 100 bytes to
+1 MB. BENCH_KEY_COUNTS="10000 100000" and BENCH_VALUE_BYTES="100 10000" select other points. Points
+whose data does not fit into the machine's memory or disk are omitted.
+
+The script prints tables, draws the curves in .build/bench/growth.svg, and saves the results in
+growth.json beside it. This command draws the curves again:
+  python3 Tests/Benchmarks/growthplot.py growth.json growth.svg"""
 
 import json
 import os

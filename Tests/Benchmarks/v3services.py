@@ -1,6 +1,16 @@
-"""Measures the registration of services while the leader keeps failing, beside etcd: whether live services
-are dropped, and how long dead ones stay. The programs mostly wait, so they run side by side, with the same
-schedule. Started by scripts/bench.sh for the row `services`."""
+"""The row services of the main benchmark registers 1 000 services while the leader keeps failing. It
+runs for 45 times BENCH_SECONDS, without TLS. The programs mostly wait, so they run side by side,
+with the same schedule.
+
+  - Each service keeps a lease with a TTL of 15 s alive, on its own stream, as etcd's Go client does.
+    Each has its own interval between keep-alives, from 0.3 to 0.9 times the TTL.
+  - A tenth of the services die during the first two thirds of the run.
+  - Every 10 s, the leader fails. In turn, it is killed, frozen for 5 s, or stopped. It restarts 2 s
+    after its exit.
+
+The result is the number of live services that have lost their lease, which must be 0. The table
+also shows how long a dead service stays registered after its last acknowledged keep-alive, at most
+until the end of the run."""
 
 import asyncio
 import contextlib

@@ -1,6 +1,8 @@
-"""Measures the space that large things need, ours beside etcd: the file for a put by the size of its value, and the
-memory for a list of 160 MB in two pages and for a million watches. Each run has new members, which take turns.
-Started by scripts/bench.sh large sizes."""
+"""Usage: scripts/bench.sh large sizes
+
+Measures the space that large things need, ours beside etcd: the file size for a put by the size of
+its value, and the memory for a list of 160 MB in two pages and for a million watches. Each run has
+new members, which take turns."""
 
 import statistics
 

@@ -1,6 +1,13 @@
-"""Rewrites 100 MB of keys for an hour under a quota of 500 MB, with the packaged settings, and at
-the same time on a member that never compacts. Then measures how long `defrag` stops a writer, ours
-beside etcd. Started by scripts/bench.sh space."""
+"""Usage: scripts/bench.sh space
+
+Rewrites 100 MB of keys under a quota of 500 MB, and prints the file size, the alarms and the
+latency. One member has the packaged settings, and another one never compacts. Then the script
+measures how long `defrag` stops a writer, ours beside etcd.
+
+Variables:
+  BENCH_MINUTES    the length of the run (60)
+  BENCH_RATE       the writes per second (150)
+  BENCH_RETENTION  the history that is kept (10m)"""
 
 import os
 import time

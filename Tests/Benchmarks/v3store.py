@@ -1,6 +1,22 @@
-"""Takes three members of ours with a large store through what operators do, beside a small writer, and
-while the scrub and the comparison of keys run almost without pauses. Before that, it measures the cost
-of each of the two alone. Started by scripts/bench.sh store."""
+"""Usage: scripts/bench.sh store
+
+Fills three of our members with 10 GB each (BENCH_GIGABYTES), and takes them through what operators
+do. Values have 6 KB, and there is no TLS. The disk needs room for five times that amount.
+
+First, the script measures the two background checks: the scrub, which verifies a member's own
+files, and the comparison between members. The members run with neither check, and then with each
+check alone. That gives the duration of each check, and the additional CPU time of the thread pools
+for a gigabyte. These figures are sums over the members. The scrub reads about 10 MB/s and begins
+with the WAL, so it does not complete a pass over a large store.
+
+From then on, both checks run almost without pauses. The script measures restarts, a replacement, a
+repair, a backup and a compaction, while one client puts through the leader. The latencies are those
+of successful puts, and the memory is that of the largest member. Below each step stand the warnings
+and errors that the members have logged.
+
+A step fails if the writer gets an error, or if there is an election or an alarm. It also fails if
+it takes longer than one minute plus one minute for each gigabyte. The run continues after a failed
+step."""
 
 import collections
 import concurrent.futures

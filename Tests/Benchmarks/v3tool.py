@@ -1,5 +1,15 @@
-"""Measures our program beside etcd with etcd's own load tool, `benchmark`, on the cluster of v3bench.py
-without users. The programs take turns. Started by scripts/bench.sh etcd-tool."""
+"""Usage: ETCD_BENCHMARK=PATH scripts/bench.sh etcd-tool [ROW]...
+
+Measures throughput, latency and CPU time with etcd's own load tool, `benchmark`, in about 10
+minutes. Our program and etcd take turns. The cluster is that of the main benchmark, but it has no
+users, and there are no small puts beside the large ones.
+
+The rows put, range, put-4k, put-1-client, range-1-client, put-100k and put-1m are those of the main
+benchmark. Three more rows show the latency of one writer. Each begins in the first second of a new
+cluster:
+  latency-start  1 500 puts of 256 bytes
+  latency        8 000 such puts
+  latency-16k    12 000 puts of 16 KiB, which fill three WAL segments"""
 
 import contextlib
 import os
