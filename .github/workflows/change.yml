@@ -1,4 +1,4 @@
-# What a change must pass. This workflow has not run yet; see scripts/README.md.
+# What a change must pass. See scripts/README.md#github-workflows.
 name: Change
 on:
   pull_request:

@@ -1,5 +1,5 @@
 # The long tests, the search for rare bugs, and the report of newer releases of the Swift packages.
-# This workflow has not run yet; see scripts/README.md.
+# See scripts/README.md#github-workflows.
 name: Nightly
 on:
   schedule:

@@ -1,4 +1,4 @@
-# Makes an unsigned draft of the release of a tag. This workflow has not run yet; see scripts/README.md.
+# Makes an unsigned draft of the release of a tag. See scripts/README.md#github-workflows.
 name: Release
 on:
   push:

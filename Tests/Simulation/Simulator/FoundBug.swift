@@ -1,4 +1,4 @@
-//  The plans that have found bugs in production code (Tests/README.md, "Track record").
+//  The plans that have found bugs in production code.
 
 /// A bug that the simulator has found, with the part of the plan that it needs.
 ///
