@@ -1,4 +1,4 @@
-"""Each situation in which start.md lets a member wait, left alone for minutes before its advice is followed.
+"""Each situation in which the manual lets a member wait, left alone for minutes before its advice is followed.
 
 Other tests follow advice within seconds, so they never see the periodic actions of a wait repeat. A case here
 follows the advice of the log or of troubleshooting.md once, and restarts the waiting process only if the advice
@@ -409,6 +409,7 @@ def test_advice_after_a_long_wait(request, closing, name):
 
 
 def test_each_waiting_situation_has_a_case():
-    table = (harness.ROOT / "packaging/manual/start.md").read_text().partition("| situation |")[2]
-    waiting = re.findall(r"(?m)^\| `([\w-]+)` \|.*\|[^|\n]*\bwaits\b[^|\n]*\|$", table)
+    page = (harness.ROOT / "packaging/manual/troubleshooting.md").read_text()
+    table = page.partition("| situation |")[2].partition("\n\n")[0]
+    waiting = re.findall(r"(?m)^\| `([\w-]+)` \|[^|\n]*\bwaits\b[^|\n]*\|$", table)
     assert set(waiting) == {situation for situation, *_ in CASES.values()}

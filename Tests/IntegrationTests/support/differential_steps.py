@@ -229,7 +229,7 @@ class Operator:
     def launch(self, machine, *extra):
         if not machine.alive():
             machine.kill()
-        # "Limits" in start.md: only our program with the state `existing` is safe without its data.
+        # troubleshooting.md#limits: only our program with the state `existing` is safe without its data.
         self.may_lose |= machine.has_lost_data and (machine.state == "new" or not machine.is_ours)
         machine.should_run = True
         print(" ".join(machine.start(extra).process.args), "&", file=self.transcript)

@@ -1,4 +1,4 @@
-//  Runs every row of the manual's start.md in the simulator.
+//  Runs every row of the two startup tables of troubleshooting.md in the simulator.
 
 import EtcdAdmission
 import EtcdDataDirectory
@@ -123,20 +123,24 @@ struct StartTableTests {
     @Test("the manual has these rows, and the situations in the order in which they are followed")
     func manual() throws {
         let root = (0..<4).reduce(#filePath) { path, _ in parentPath(of: path) }
-        let text = try PosixFileSystem().contents(of: "\(root)/packaging/manual/start.md")
-        let names = String(decoding: text, as: UTF8.self).split(separator: "\n")
-            .drop { $0 != "## Startups that need no operator" }
-            .filter { $0.hasPrefix("| `") }.map { String($0.split(separator: "`")[1]) }
+        let text = try PosixFileSystem().contents(of: "\(root)/packaging/manual/troubleshooting.md")
+        let lines: [String] = String(decoding: text, as: UTF8.self).split(separator: "\n")
+            .map { String($0) }
+        func rows(under heading: String) -> [String] {
+            let rest = lines.drop(while: { $0 != heading }).dropFirst()
+            let section = rest.prefix(while: { !$0.hasPrefix("#") })
+            return section.filter { $0.hasPrefix("| `") }
+                .map { String($0.split(separator: "`")[1]) }
+        }
+        let situations = rows(under: "### Resolve the situations in this order")
+        let names = rows(under: "### Startups that need no operator") + situations
         // The simulated operator has no backup store. `LossCheckTests` runs that situation.
         let simulated = Situation.allCases.filter { $0 != .lostData }
         #expect(Set(names) == Set(Row.all.map(\.name) + [Situation.lostData.rawValue]))
-        let guide = try PosixFileSystem().contents(
-            of: "\(root)/packaging/manual/troubleshooting.md")
-        let sections = String(decoding: guide, as: UTF8.self).split(separator: "\n")
-            .filter { $0.hasPrefix("### `") }
+        let sections = lines.filter { $0.hasPrefix("### `") }
             .compactMap { Situation(rawValue: String($0.split(separator: "`")[1])) }
         #expect(sections == Situation.allCases)
-        #expect(names.suffix(Situation.allCases.count) == Situation.allCases.map(\.rawValue))
+        #expect(situations == Situation.allCases.map(\.rawValue))
         #expect(Row.all.filter { $0.logs == nil }.map(\.name) == simulated.map(\.rawValue))
     }
 

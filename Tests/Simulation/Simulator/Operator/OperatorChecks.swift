@@ -14,7 +14,7 @@ import Raft
 import RuntimeCore
 import TestSupport
 
-/// Ends a run whose outcome start.md lists under "Limits". The run counts as neither passed nor
+/// Ends a run whose outcome troubleshooting.md#limits lists. The run counts as neither passed nor
 /// failed.
 struct DocumentedLimit: Error {
     let description: String
@@ -32,7 +32,7 @@ final class OperatorChecks {
     /// For each machine, the writes in a database file that was copied to it without the WAL.
     var copiedDatabases: [Int: Keys] = [:]
     /// The writes that a member lost before it voted again without catching up, in the cases that
-    /// start.md lists as a limit.
+    /// troubleshooting.md lists as a limit.
     private(set) var forgotten: Keys = []
     /// For each member, the writes that it had when an operator stopped it.
     private var held: [MemberID: Keys] = [:]
@@ -116,7 +116,7 @@ final class OperatorChecks {
     /// Checks whether a member may vote. Call it when the roles start. A member with outdated data
     /// votes at once if no peer has noticed, but not after it has learned that it is behind.
     func checkVoting(of member: SimulatedMember, _ local: LocalMember) throws {
-        if let abstention = local.abstention {
+        if let abstention = local.voting.abstention {
             if abstention == .lostEntries { behind.insert(member.number) }
             return
         }
@@ -176,7 +176,7 @@ final class OperatorChecks {
     /// Checks what a process that has ended without roles has done to the files.
     func checkFiles(of member: SimulatedMember, _ start: SimulatedMember.Start) throws {
         guard start.local.opened == nil, let before = starts[member.number]?.disk,
-            start.local.record.count
+            start.local.disk.record.count
                 != RepairFiles(SimulatedMember.directory, in: before).record.count
         else { return }
         if let violation = lackOfPermission(of: member, start, for: "moves files aside") {
@@ -184,7 +184,7 @@ final class OperatorChecks {
         }
         try check(
             keys(on: before, onlyCommitted: true), after: "a repair", on: member,
-            followsVoters: start.local.record.rejoin?.isLearner == true)
+            followsVoters: start.local.disk.record.rejoin?.isLearner == true)
         if !member.hasWAL, cluster.plan.hasUsers, !member.hasCredentials {
             throw Violation(description: "m\(member.number) moves its WAL aside, and cannot rejoin")
         }

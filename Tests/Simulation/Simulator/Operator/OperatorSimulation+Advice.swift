@@ -1,5 +1,5 @@
-//  The simulated operator follows the advice of start.md for the first situation in its table that
-//  any member reports.
+//  The simulated operator follows the advice of troubleshooting.md for the first situation in its
+//  table that any member reports.
 //
 //  Each step first says which writes it may lose, by narrowing `required`.
 
@@ -38,7 +38,7 @@ extension OperatorSimulation {
         )
         followed.append(situation)
         // Use the reason that `diagnose` shows, because the log repeats it only once a minute.
-        let present = member.start?.local.wait?.reason ?? ""
+        let present = member.start?.local.reporter.wait?.reason ?? ""
         let reason = present.isEmpty ? member.lastReason : present
         switch situation {
         case .locked: member.isDirectoryInUse = false

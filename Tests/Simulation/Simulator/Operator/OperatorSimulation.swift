@@ -41,7 +41,7 @@ package final class OperatorSimulation {
     var required: OperatorChecks.Keys = []
     /// The machine that is to be a learner in the end.
     var learner: SimulatedMember?
-    /// The rows of start.md that the operator has followed.
+    /// The situations of troubleshooting.md that the operator has followed.
     var followed: [Situation] = []
     private var writes = 0
     private var isWriting = true
