@@ -1,5 +1,5 @@
-"""The README as a new user follows it, in two terminals and with the output that it shows, and the examples of the
-manual that need only one member."""
+"""The README and the tutorial as a new user follows them, in two terminals and with the output that they show, and
+the examples of the manual that need only one member."""
 
 import os
 import re
@@ -18,12 +18,11 @@ from terminal import Terminal, plain
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the README is about our program only")
 
-README = (harness.ROOT / "README.md").read_text()
-BLOCKS = documents.blocks(harness.ROOT / "README.md")
+TUTORIAL = documents.MANUAL / "tutorial.md"
+BLOCKS = documents.blocks(harness.ROOT / "README.md") + documents.blocks(TUTORIAL)
 COMMANDS = {block.name: block.commands for block in BLOCKS}
 OUTPUT = {block.name: block.output for block in BLOCKS}
-SESSION = ["v3", "v2", "undo", "three", "failure"]
-RUNBOOKS = ["take-over", "give-back"]
+SESSION = ["tutorial-v2", "tutorial-undo", "tutorial-three", "tutorial-failure"]
 # A stand-in for the compiler, whose build result is the program under test.
 SWIFT = f"""#!/bin/sh
 mkdir -p .build/release
@@ -57,13 +56,10 @@ def wait_for_member(terminal):
 
 
 def test_every_block_is_known():
-    assert list(COMMANDS) == ["run", "compose", "path-swift", "path-docker", *SESSION, *RUNBOOKS, "test"]
+    assert list(COMMANDS) == ["run", "v3", "test", "compose", "path-docker", *SESSION]
 
 
-def test_blocks_that_run_elsewhere():
-    """test_migrate_script.py runs these runbooks, and CI runs the command that runs this test."""
-    for name in RUNBOOKS:
-        assert COMMANDS[name] == re.sub(r"\A#.*\n", "", documents.NAMED[name].commands)
+def test_ci_runs_the_command_for_the_tests():
     assert f"\n{COMMANDS['test']}" in (harness.ROOT / ".ci/run").read_text()
 
 
@@ -81,11 +77,12 @@ def test_first_five_minutes(terminal, tmp_path):
     first.run(f"export ETCD_LISTEN_CLIENT_URLS={urls} ETCD_ADVERTISE_CLIENT_URLS=http://localhost:2379")
     first.enter(COMMANDS["run"])
     wait_for_member(second)
-    for name, folder in (("path-swift", ".build/release"), ("path-docker", ".run")):
-        assert second.run(COMMANDS[name] + "command -v etcd-swift") == f"{tmp_path / folder}/etcd-swift\n"
+    assert second.run(COMMANDS["v3"]).split() == ["OK", "OK", "/config/color", "blue", "/config/size", "10"]
+    assert second.run("command -v etcd-swift") == f"{tmp_path}/.build/release/etcd-swift\n"
+    assert second.run(COMMANDS["path-docker"] + "command -v etcd-swift") == f"{tmp_path}/.run/etcd-swift\n"
     for name in SESSION:
         assert plain(second.run(COMMANDS[name])) == plain(OUTPUT[name]), name
-    for url in re.findall(r"<(http://[^>]+)>", README):
+    for url in re.findall(r"<(http://[^>]+)>", TUTORIAL.read_text()):
         assert "<!doctype html>" in second.run(f"curl {url}").lower(), url
     # A busy machine adds warnings after the first finding.
     documents.assert_shows("diagnose-member-down", second.run("etcd-swift diagnose").split("\n\n")[0])
