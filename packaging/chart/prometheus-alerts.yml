@@ -142,7 +142,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit log, and serves requests without records"
-          action: "Check the file system of the audit log; see audit.md."
+          action: "Check the file system of the audit log; see monitor.md#audit-log."
 
       - alert: EtcdHashMismatch
         expr: max without (instance, pod) (etcd_swift_hash_mismatch{job=~".*etcd.*"}) > 0
