@@ -1,5 +1,5 @@
 //  The file in which a proxy stores the members' peer URLs between its runs
-//  (Protocol/peer-and-disk.md 5).
+//  (Protocol/peer-and-disk.md 4).
 
 import JSON
 package import RuntimeCore

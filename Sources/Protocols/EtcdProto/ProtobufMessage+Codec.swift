@@ -40,17 +40,11 @@ extension ProtobufMessage {
 
     package func write(_ writer: inout MessageWriter) { show(to: &writer) }
 
-    package static func read(_ json: JSONValue) throws(ProtobufJSONError) -> Self {
+    package static func read(_ json: JSONValue, _ rules: JSONRules) throws(ProtobufJSONError)
+        -> Self
+    {
         var message = Self()
-        guard var reader = try MessageJSONReader(json) else { return message }
-        message.visit(&reader)
-        if let failure = reader.failure { throw failure }
-        return message
-    }
-
-    package static func read(protoJSON json: JSONValue) throws(ProtoJSONFlaw) -> Self {
-        var message = Self()
-        var reader = try ProtoJSONReader(json, messageName: messageName)
+        var reader = try MessageJSONReader(json, rules)
         message.visit(&reader)
         if let failure = reader.failure { throw failure }
         return message

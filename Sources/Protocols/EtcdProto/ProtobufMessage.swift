@@ -34,8 +34,7 @@ package protocol ProtobufMessage: Sendable, Hashable {
     static func decode(stored bytes: Bytes) throws(ProtobufError) -> Self
     /// The size of the binary form in bytes.
     func measure() -> Int
-    static func read(_ json: JSONValue) throws(ProtobufJSONError) -> Self
-    static func read(protoJSON json: JSONValue) throws(ProtoJSONFlaw) -> Self
+    static func read(_ json: JSONValue, _ rules: JSONRules) throws(ProtobufJSONError) -> Self
     func writeJSON(into output: inout [UInt8])
 
     // Required by visitors for nested messages, for the same reason.
@@ -64,25 +63,6 @@ extension ProtobufMessage {
     /// - Parameter size: the result of `measure`.
     package func encode(into output: inout [UInt8], size: Int) {
         MessageWriter.append(count: size, to: &output) { write(&$0) }
-    }
-
-    /// Accepts the same JSON as the gateway of etcd 3.5: field names as in the proto or in
-    /// lowerCamelCase, integers as numbers or strings, standard base64 with padding, enums by name
-    /// or number. Ignores unknown fields; `null` stands for the default.
-    package init(json: JSONValue) throws(ProtobufJSONError) { self = try Self.read(json) }
-
-    /// Accepts the same JSON as the gateway of etcd 3.6 and later. Unlike the gateway of 3.5, it
-    /// accepts base64 in either alphabet with or without padding, integers with fractions or
-    /// exponents, and unknown names of enum values, which it ignores. It rejects a field that
-    /// occurs twice in an object, and `null` in place of the message or of a list's element.
-    ///
-    /// - Parameter document: the text of `json`, for errors.
-    package init(json: JSONValue, in document: Bytes) throws(ProtobufJSONError) {
-        do throws(ProtoJSONFlaw) {
-            self = try Self.read(protoJSON: json)
-        } catch {
-            throw ProtobufJSONError(error.text(for: document))
-        }
     }
 }
 

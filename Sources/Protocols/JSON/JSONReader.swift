@@ -81,7 +81,7 @@ package struct JSONReader {
         if hasByte() { throw error(.trailingText) }
     }
 
-    func error(_ kind: JSONError.Kind) -> JSONError { JSONError(offset: offset, kind: kind) }
+    func error(_ kind: JSONFlaw) -> JSONError { JSONError(offset: offset, kind: kind) }
 
     /// Returns whether the document has a byte at `position`.
     private mutating func hasByte() -> Bool { position < input.count || readMore() }
@@ -105,10 +105,10 @@ package struct JSONReader {
     private mutating func consume() throws(JSONError) -> UInt8 {
         guard hasByte() else { throw error(.unexpectedEnd(scanner.state)) }
         let byte = input[position]
-        do throws(JSONScanner.Failure) {
+        do throws(JSONFlaw) {
             _ = try scanner.feed(byte)
         } catch {
-            throw self.error(error == .tooDeep ? .nestedTooDeeply : .unexpectedByte(scanner.state))
+            throw self.error(error)
         }
         position += 1
         return byte
@@ -184,45 +184,6 @@ package struct JSONReader {
         else { return nil }
         return text[position + 2..<position + 6].reduce(0) {
             $0 << 4 | UInt32(HexDigit.value(of: $1) ?? 0)
-        }
-    }
-}
-
-/// Why a text is not JSON. For errors in the words of Go's decoder, see `JSONScanner.flaw(of:)`.
-package struct JSONError: Error, Sendable, CustomStringConvertible {
-    package enum Kind: Sendable {
-        case unexpectedByte(JSONScanner.State)
-        case unexpectedEnd(JSONScanner.State)
-        case leadingZero
-        case nestedTooDeeply
-        case trailingText
-    }
-
-    package let offset: Int
-    package let kind: Kind
-
-    package var description: String { "bad JSON at byte \(offset): \(reason)" }
-
-    package var reason: String {
-        switch kind {
-        case .leadingZero: "a number may not start with 0"
-        case .nestedTooDeeply: "nested too deeply"
-        case .trailingText: "text after the value"
-        case .unexpectedEnd(.value), .unexpectedEnd(.valueOrEnd): "a value is missing"
-        case .unexpectedEnd(.string), .unexpectedEnd(.escape): "a string does not end"
-        case .unexpectedByte(let state), .unexpectedEnd(let state):
-            switch state {
-            case .value, .valueOrEnd, .afterMinus: "not a value"
-            case .name, .nameOrEnd: "a name is missing"
-            case .afterName: "':' is missing"
-            case .afterMember: "',' or '}' is missing"
-            case .afterElement: "',' or ']' is missing"
-            case .string: "a control character in a string"
-            case .escape: "unknown escape"
-            case .hexadecimal: "four hexadecimal digits are missing"
-            case .literal: "unknown word"
-            default: "digits are missing"
-            }
         }
     }
 }

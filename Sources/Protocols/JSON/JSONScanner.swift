@@ -1,7 +1,6 @@
-//  The grammar of JSON (RFC 8259), checked byte by byte. Errors have the same text as those of Go's
-//  decoder, which etcd's gateway returns to clients.
+//  The grammar of JSON (RFC 8259), checked byte by byte.
 
-package import RuntimeCore
+import RuntimeCore
 
 /// A push-down automaton for one value. Feed it byte by byte. After the end of a value, it is ready
 /// for the next one. `JSONReader` uses it for whole documents; a caller whose input arrives in
@@ -13,16 +12,6 @@ package struct JSONScanner {
         case ended
         /// The value, a number, ended before this byte, which the scanner has not consumed.
         case endedBefore
-    }
-
-    package struct Failure: Error, Equatable {
-        /// The error text that Go's decoder gives.
-        package let text: String
-
-        package init(text: String) { self.text = text }
-
-        static let unexpectedEnd = Failure(text: "unexpected EOF")
-        static let tooDeep = Failure(text: "exceeded max depth")
     }
 
     /// The position in the grammar, which determines the bytes that may come next.
@@ -55,27 +44,27 @@ package struct JSONScanner {
     /// Whether a value has begun and not ended.
     package var isInside: Bool { state != .value || !nesting.isEmpty }
 
-    package mutating func feed(_ byte: UInt8) throws(Failure) -> Step {
+    package mutating func feed(_ byte: UInt8) throws(JSONFlaw) -> Step {
         switch state {
         case .value, .valueOrEnd, .name, .nameOrEnd, .afterName, .afterMember, .afterElement:
             return try feedBetween(byte)
         case .string, .escape, .hexadecimal:
             return try feedString(byte)
         case .literal(let literal, let position):
-            guard byte == Self.letter(position, of: literal) else { throw failure(byte) }
+            guard byte == Self.letter(position, of: literal) else { throw .unexpectedByte(state) }
             if Int(position) + 1 == literal.rawValue.utf8.count { return endValue() }
             state = .literal(literal, position: position + 1)
             return .proceed
         default:
             if extendNumber(by: byte) { return .proceed }
-            guard endNumber() else { throw failure(byte) }
+            guard endNumber() else { throw .unexpectedByte(state) }
             return nesting.isEmpty ? .endedBefore : try feedBetween(byte)
         }
     }
 
     /// Feeds the bytes from `start` on, up to the end of a value. Returns the position after that
     /// value; `nil` if none ends in `text`.
-    package mutating func feed(_ text: UnsafeRawBufferPointer, from start: Int) throws(Failure)
+    package mutating func feed(_ text: UnsafeRawBufferPointer, from start: Int) throws(JSONFlaw)
         -> Int?
     {
         var position = start
@@ -106,43 +95,15 @@ package struct JSONScanner {
 
     /// Ends the input. Returns true if a number ends there, and false if no value has begun. Throws
     /// if any other value is unfinished.
-    package mutating func feedEnd() throws(Failure) -> Bool {
+    package mutating func feedEnd() throws(JSONFlaw) -> Bool {
         guard isInside else { return false }
-        guard nesting.isEmpty, endNumber() else { throw .unexpectedEnd }
+        guard nesting.isEmpty, endNumber() else { throw .unexpectedEnd(state) }
         return true
-    }
-
-    /// Returns the error of Go's `json.Unmarshal` if `text` is not exactly one value, otherwise
-    /// `nil`.
-    package static func flaw(of text: Bytes) -> String? {
-        var scanner = JSONScanner()
-        var hasEnded = false
-        // As Go does, append a space, which completes a number at the end.
-        for position in 0...text.count {
-            let byte = position < text.count ? text[position] : 0x20
-            if hasEnded {
-                if isSpace(byte) { continue }
-                return "invalid character \(quoted(byte)) after top-level value"
-            }
-            do throws(Failure) {
-                switch try scanner.feed(byte) {
-                case .proceed: break
-                case .ended: hasEnded = true
-                case .endedBefore:
-                    hasEnded = true
-                    if isSpace(byte) { continue }
-                    return "invalid character \(quoted(byte)) after top-level value"
-                }
-            } catch {
-                return error.text
-            }
-        }
-        return hasEnded ? nil : "unexpected end of JSON input"
     }
 
     // MARK: classes of bytes
 
-    static func isSpace(_ byte: UInt8) -> Bool {
+    package static func isSpace(_ byte: UInt8) -> Bool {
         byte == 0x20 || byte == 0x0A || byte == 0x0D || byte == 0x09
     }
 
@@ -193,7 +154,7 @@ package struct JSONScanner {
 
     // MARK: between tokens
 
-    private mutating func feedBetween(_ byte: UInt8) throws(Failure) -> Step {
+    private mutating func feedBetween(_ byte: UInt8) throws(JSONFlaw) -> Step {
         if Self.isSpace(byte) { return .proceed }
         switch (state, byte) {
         case (.valueOrEnd, UInt8(ascii: "]")), (.afterElement, UInt8(ascii: "]")),
@@ -209,15 +170,15 @@ package struct JSONScanner {
             state = .value
         case (.afterMember, UInt8(ascii: ",")): state = .name
         case (.afterElement, UInt8(ascii: ",")): state = .value
-        default: throw failure(byte)
+        default: throw .unexpectedByte(state)
         }
         return .proceed
     }
 
-    private mutating func beginValue(_ byte: UInt8) throws(Failure) {
+    private mutating func beginValue(_ byte: UInt8) throws(JSONFlaw) {
         switch byte {
         case UInt8(ascii: "{"), UInt8(ascii: "["):
-            guard nesting.count < Self.depthMax else { throw .tooDeep }
+            guard nesting.count < Self.depthMax else { throw .nestedTooDeeply }
             let isObject = byte == UInt8(ascii: "{")
             nesting.append(isObject ? .afterName : .afterElement)
             state = isObject ? .nameOrEnd : .valueOrEnd
@@ -228,7 +189,7 @@ package struct JSONScanner {
         case UInt8(ascii: "t"): state = .literal(.yes, position: 1)
         case UInt8(ascii: "f"): state = .literal(.no, position: 1)
         case UInt8(ascii: "n"): state = .literal(.null, position: 1)
-        default: throw failure(byte)
+        default: throw .unexpectedByte(state)
         }
     }
 
@@ -239,7 +200,7 @@ package struct JSONScanner {
 
     // MARK: inside tokens
 
-    private mutating func feedString(_ byte: UInt8) throws(Failure) -> Step {
+    private mutating func feedString(_ byte: UInt8) throws(JSONFlaw) -> Step {
         switch state {
         case .string where Self.standsForItself(byte): break
         case .string where byte == UInt8(ascii: "\""): return endValue()
@@ -248,7 +209,7 @@ package struct JSONScanner {
         case .escape where Self.unescaped(byte) != nil: state = .string
         case .hexadecimal(let left) where HexDigit.value(of: byte) != nil:
             state = left == 1 ? .string : .hexadecimal(left: left - 1)
-        default: throw failure(byte)
+        default: throw .unexpectedByte(state)
         }
         return .proceed
     }
@@ -283,47 +244,6 @@ package struct JSONScanner {
             _ = endValue()
             return true
         default: return false
-        }
-    }
-
-    // MARK: errors
-
-    private func failure(_ byte: UInt8) -> Failure {
-        let context: String =
-            switch state {
-            case .value, .valueOrEnd: "looking for beginning of value"
-            case .name, .nameOrEnd: "looking for beginning of object key string"
-            case .afterName: "after object key"
-            case .afterMember: "after object key:value pair"
-            case .afterElement: "after array element"
-            case .string: "in string literal"
-            case .escape: "in string escape code"
-            case .hexadecimal: "in \\u hexadecimal character escape"
-            case .literal(let literal, let position):
-                "in literal \(literal.rawValue) "
-                    + "(expecting \(Self.quoted(Self.letter(position, of: literal))))"
-            case .afterPoint: "after decimal point in numeric literal"
-            case .afterE, .afterExponentSign: "in exponent of numeric literal"
-            case .afterMinus, .afterZero, .digits, .fraction, .exponent: "in numeric literal"
-            }
-        return Failure(text: "invalid character \(Self.quoted(byte)) \(context)")
-    }
-
-    /// Quotes the byte as Go quotes a character.
-    private static func quoted(_ byte: UInt8) -> String {
-        switch byte {
-        case UInt8(ascii: "'"): return "'\\''"
-        case UInt8(ascii: "\\"): return "'\\\\'"
-        case 0x07: return "'\\a'"
-        case 0x08: return "'\\b'"
-        case 0x09: return "'\\t'"
-        case 0x0A: return "'\\n'"
-        case 0x0B: return "'\\v'"
-        case 0x0C: return "'\\f'"
-        case 0x0D: return "'\\r'"
-        case 0..<0x20, 0x7F: return "'\\x\(String(byte, radix: 16, width: 2))'"
-        case 0x80...0xA0, 0xAD: return "'\\u\(String(byte, radix: 16, width: 4))'"
-        default: return "'\(Character(Unicode.Scalar(byte)))'"
         }
     }
 }

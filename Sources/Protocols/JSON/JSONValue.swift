@@ -18,18 +18,6 @@ package indirect enum JSONValue: Sendable, Hashable {
         package let value: JSONValue
     }
 
-    /// Go's name for this kind of value, which is part of its decoder's errors.
-    package var kind: String {
-        switch self {
-        case .null: "null"
-        case .bool: "bool"
-        case .number: "number"
-        case .string: "string"
-        case .array: "array"
-        case .object: "object"
-        }
-    }
-
     /// The value of the last member with this name, as in Go's decoder; `nil` if this is no object.
     package subscript(_ name: String) -> JSONValue? {
         guard case .object(let members) = self else { return nil }

@@ -3,18 +3,26 @@
 package import JSON
 package import RuntimeCore
 
-/// An error in the conversion from JSON to a message.
+/// Why a JSON value is not a valid request, and in which field.
 package struct ProtobufJSONError: Error, Sendable, Hashable, CustomStringConvertible {
-    /// The same text as that of the libraries behind etcd's gateway.
-    package let description: String
+    /// The steps from the request to the wrong value.
+    private var path = ""
+    private let reason: String
 
-    package init(_ description: String) { self.description = description }
+    /// - Parameter reason: a sentence without its subject.
+    package init(_ reason: String) { self.reason = reason }
 
-    /// Creates the error for a value of the wrong kind.
+    /// Returns this error as seen from the enclosing value.
     ///
-    /// - Parameter type: Go's name of the expected type.
-    package init(_ value: JSONValue, isNo type: String) {
-        description = "json: cannot unmarshal \(value.kind) into Go value of type \(type)"
+    /// - Parameter step: `.name` or `[index]`.
+    package func inside(_ step: String) -> Self {
+        var error = self
+        error.path = step + path
+        return error
+    }
+
+    package var description: String {
+        path.isEmpty ? "the request \(reason)" : "the field \(path.dropFirst()) \(reason)"
     }
 }
 
@@ -41,21 +49,6 @@ package enum ProtobufJSON {
         return position == name.count
     }
 
-    /// The lowerCamelCase form of a proto name.
-    package static func camelForm(of proto: StaticString) -> String {
-        var form = ""
-        var raises = false
-        for character in proto.description {
-            if character == "_" {
-                raises = true
-            } else {
-                form += raises ? character.uppercased() : String(character)
-                raises = false
-            }
-        }
-        return form
-    }
-
     package static func isName(_ name: Bytes, _ proto: StaticString) -> Bool {
         guard name.count == proto.utf8CodeUnitCount else { return false }
         return name.withUnsafeBytes {
@@ -66,25 +59,13 @@ package enum ProtobufJSON {
 
     // MARK: numbers
 
-    /// Converts a decimal integer, given as a JSON number or inside a string. Rejects fractions and
-    /// exponents even if their value is an integer, as Go does.
-    ///
-    /// - Parameter type: Go's name of the expected type.
-    package static func integer<Number: FixedWidthInteger>(
-        _ value: JSONValue, _ type: String
-    ) throws(ProtobufJSONError) -> Number {
-        var value = value
-        if case .string(let text) = value {
-            if let flaw = JSONScanner.flaw(of: text) { throw ProtobufJSONError(flaw) }
-            value = (try? JSONValue.parse(text)) ?? .null
-        }
-        switch value {
-        case .null: return 0
-        case .number(let text):
-            if let number = Number(text) { return number }
-            throw ProtobufJSONError(
-                "json: cannot unmarshal number \(text) into Go value of type \(type)")
-        default: throw ProtobufJSONError(value, isNo: type)
+    /// Converts an integer without a fraction or an exponent, which may be inside a string; `null`
+    /// is 0. Returns `nil` for all other values.
+    package static func plainNumber<Number: FixedWidthInteger>(_ value: JSONValue) -> Number? {
+        switch try? value.bytes.map(JSONValue.parse) ?? value {
+        case .null: 0
+        case .number(let text): Number(text)
+        default: nil
         }
     }
 
@@ -241,39 +222,24 @@ package enum ProtobufJSON {
     /// padding if the length of the text is a multiple of four, otherwise without. Returns `nil`
     /// for other text.
     package static func readProtoBase64(_ text: Bytes) -> Bytes? {
-        func has(_ digits: String) -> Bool {
-            digits.utf8.contains { text.firstIndex(of: $0) != nil }
-        }
-        let breaks = has("\n\r") ? text.array.count { $0 == 0x0A || $0 == 0x0D } : 0
         let isPadded = text.count % 4 == 0
-        guard !(has("+/") && has("-_")), isPadded ? breaks % 4 == 0 : !has("=") else { return nil }
+        guard !(has("+/", text) && has("-_", text)),
+            isPadded ? lineBreaks(in: text) % 4 == 0 : !has("=", text)
+        else { return nil }
         return readBase64(text)
     }
 
-    /// Returns the position of the first error in standard base64 with padding, as Go counts it;
-    /// `nil` if `text` is valid.
-    package static func base64Flaw(of text: Bytes) -> Int? {
-        var digits = 0
-        var padding = 0
-        for position in 0..<text.count {
-            let byte = text[position]
-            if byte == 0x0A || byte == 0x0D { continue }
-            if padding > 0 {
-                // Only missing padding may follow.
-                if digits + padding == 4 { return position }
-                guard byte == UInt8(ascii: "=") else { return position - 1 }
-                padding += 1
-            } else if byte == UInt8(ascii: "=") {
-                guard digits >= 2 else { return position }
-                padding = 1
-            } else {
-                let isOther = byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_")
-                guard !isOther, sextet(byte) != nil else { return position }
-                digits = (digits + 1) % 4
-            }
-        }
-        if padding > 0 { return digits + padding == 4 ? nil : text.count }
-        return digits == 0 ? nil : text.count - digits
+    /// Decodes base64 in the standard alphabet with padding. Returns `nil` for other text.
+    package static func readStandardBase64(_ text: Bytes) -> Bytes? {
+        has("-_", text) || (text.count - lineBreaks(in: text)) % 4 != 0 ? nil : readBase64(text)
+    }
+
+    private static func has(_ digits: String, _ text: Bytes) -> Bool {
+        digits.utf8.contains { text.firstIndex(of: $0) != nil }
+    }
+
+    private static func lineBreaks(in text: Bytes) -> Int {
+        has("\n\r", text) ? text.array.count { $0 == 0x0A || $0 == 0x0D } : 0
     }
 
     private static func sextet(_ byte: UInt8) -> UInt32? {

@@ -91,7 +91,7 @@ extension V2FormatError {
                 case .literal: "no value"
                 default: "no \(expected)"
                 }
-            default: error.reason
+            default: error.kind.reason
             }
     }
 }

@@ -110,20 +110,11 @@ private final class RecordingWriter: WebSocketWriter {
         "errors are lines as well",
         arguments: [
             ("/v3/kv/put", "{}", 3, "etcdserver: key is not provided"),
-            (
-                "/v3/kv/range", "null", 3,
-                "proto: syntax error (line 1:1): unexpected token null"
-            ),
-            (
-                "/v3/kv/range", "{x", 3,
-                "invalid character 'x' looking for beginning of object key string"
-            ),
-            ("/v3/kv/range", "12", 3, "proto: syntax error (line 1:1): unexpected token 12"),
-            (
-                "/v3/watch", "{x", 2,
-                "invalid character 'x' looking for beginning of object key string"
-            ),
-            ("/v3/watch", "12", 2, "proto: syntax error (line 1:1): unexpected token 12"),
+            ("/v3/kv/range", "null", 3, "the request must be an object"),
+            ("/v3/kv/range", "{x", 3, "bad JSON at byte 1: a name is missing"),
+            ("/v3/kv/range", "12", 3, "the request must be an object"),
+            ("/v3/watch", "{x", 2, "bad JSON: a name is missing"),
+            ("/v3/watch", "12", 2, "the request must be an object"),
             ("/v3/election/leader", "{\"name\":\"bm9uZQ==\"}", 2, "election: no leader"),
         ])
     func rejections(path: String, message: String, code: Int, text: String) throws {

@@ -68,12 +68,9 @@ import Testing
                 "/v3/kv/range", "{\"key\":\"YQ==\",\"revision\":99}", 400, 11,
                 "etcdserver: mvcc: required revision is a future revision"
             ),
-            ("/v3/kv/range", "{\"key\":", 400, 3, "unexpected EOF"),
+            ("/v3/kv/range", "{\"key\":", 400, 3, "bad JSON at byte 7: a value is missing"),
             ("/v3/election/leader", "{\"name\":\"bm9uZQ==\"}", 500, 2, "election: no leader"),
-            (
-                "/v3/watch", "xx", 500, 2,
-                "invalid character 'x' looking for beginning of value"
-            ),
+            ("/v3/watch", "xx", 500, 2, "bad JSON: not a value"),
         ])
     func formatsErrors(
         path: String, body: String, status: Int, code: Int, message: String
@@ -90,14 +87,14 @@ import Testing
     @Test(
         "requests are decoded as in the emulated release",
         arguments: [
-            (
-                SemanticVersion.etcd35, "[]", 400,
-                "json: cannot unmarshal array into Go value of type map[string]json.RawMessage"
-            ),
-            (.etcd36, " \n[]", 400, "proto: syntax error (line 1:1): unexpected token ["),
+            (.etcd35, "[]", 400, "the request must be an object"),
+            (.etcd36, " \n[]", 400, "the request must be an object"),
             (.etcd35, "null", 400, "etcdserver: key is not provided"),
-            (.etcd36, "null", 400, "proto: syntax error (line 1:1): unexpected token null"),
-            (.etcd35, "{\"key\":\"YQ\"}", 400, "illegal base64 data at input byte 0"),
+            (.etcd36, "null", 400, "the request must be an object"),
+            (
+                .etcd35, "{\"key\":\"YQ\"}", 400,
+                "the field key must be a string in standard base64 with padding"
+            ),
             (.etcd36, "{\"key\":\"YQ\"}", 200, nil),
         ] as [(SemanticVersion, String, Int, String?)])
     func decodes(release: SemanticVersion, body: String, status: Int, message: String?) throws {

@@ -210,23 +210,18 @@ private func setEvent(_ value: String, previous: V2NodeView? = nil) -> V2Event {
         #expect(try fixture.latestOperation().value.text == value)
     }
 
-    /// Content type of a PUT, and the cause in the error.
-    static let badTypes: [(String, String)] = [
-        (";;bad", "no media type"), ("a b", "expected slash after first token"),
-        ("a/", "expected token after slash"),
-        ("a/b/c", "unexpected content after media subtype"),
-        ("application/x-www-form-urlencoded; x", "invalid media parameter"),
-        ("text/plain; x=\"y", "invalid media parameter"),
-    ]
-
-    @Test(arguments: badTypes)
-    func rejectsBadContentTypes(type: String, cause: String) {
+    @Test(arguments: [
+        ";;bad", "a b", "a/", "/b", "a/b/c", "application/x-www-form-urlencoded; x",
+        "text/plain; x=\"y",
+    ])
+    func rejectsBadContentTypes(type: String) {
+        let cause = "the Content-Type is not a valid media type"
         let response = Fixture().send(
             "PUT", "/v2/keys/a", [("Content-Type", type)], body: "value=1")
         #expect(response.status == 400)
         #expect(
             response.body == """
-                {"errorCode":210,"message":"Invalid POST form","cause":"mime: \(cause)","index":0}
+                {"errorCode":210,"message":"Invalid POST form","cause":"\(cause)","index":0}
 
                 """)
     }

@@ -145,16 +145,15 @@ private let json = [("Content-Type", "application/json")]
         #expect(none.body == "{\"message\":\"Bad Content-Type , accept application/json\"}")
         let spaced = fixture.send(
             "POST", "/v2/members", [("Content-Type", "Application/JSON ; a")], body: "{")
-        #expect(spaced.body == "{\"message\":\"unexpected end of JSON input\"}")
+        #expect(spaced.body == "{\"message\":\"bad JSON at byte 1: a name is missing\"}")
     }
 
     /// Body of a POST, and the error message.
     static let bodies: [(String, String)] = [
-        ("", "unexpected end of JSON input"), ("{", "unexpected end of JSON input"),
-        ("x", "invalid character 'x' looking for beginning of value"),
-        ("{}x", "invalid character 'x' after top-level value"),
-        ("{\"a\":nul", "invalid character ' ' in literal null (expecting 'l')"),
-        ("\"\n\"", "invalid character '\\n' in string literal"),
+        ("", "bad JSON at byte 0: a value is missing"), ("x", "bad JSON at byte 0: not a value"),
+        ("{}x", "bad JSON at byte 2: text after the value"),
+        ("{\"a\":nul", "bad JSON at byte 8: unknown word"),
+        ("\"\n\"", "bad JSON at byte 1: a control character in a string"),
         ("{\"peerURLs\":[]}", "no valid URLs given"),
         ("{\"peerURLs\":null}", "no valid URLs given"),
         ("{}", "no valid URLs given"),
@@ -169,19 +168,9 @@ private let json = [("Content-Type", "application/json")]
         ),
         ("{\"peerURLs\":[\"http://h:1/p\"]}", "URL must not contain a path: http://h:1/p"),
         ("{\"peerURLs\":[\"http://h:1/\"]}", "URL must not contain a path: http://h:1/"),
-        (
-            "{\"peerURLs\":5}",
-            "json: cannot unmarshal number into Go struct field .peerURLs of type []string"
-        ),
-        (
-            "{\"peerURLs\":[5]}",
-            "json: cannot unmarshal number into Go struct field .peerURLs of type string"
-        ),
-        (
-            "[]",
-            "json: cannot unmarshal array into Go value of type "
-                + "struct { PeerURLs []string \"json:\\\"peerURLs\\\"\" }"
-        ),
+        ("{\"peerURLs\":5}", "the field peerURLs must be an array of strings"),
+        ("{\"peerURLs\":[5]}", "the field peerURLs must be an array of strings"),
+        ("[]", "the request must be an object"),
         (
             "{\"peerURLs\":[\"http://a b:1\"]}",
             "parse \"http://a b:1\": invalid character \" \" in host name"

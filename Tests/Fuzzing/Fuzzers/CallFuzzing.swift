@@ -11,7 +11,7 @@ import RuntimeCore
 private struct AnyRequest: Sendable {
     let decode: @Sendable (Bytes) -> Void
     /// Takes a value and its text.
-    let read: @Sendable (JSONValue, Bytes) -> Void
+    let read: @Sendable (JSONValue) -> Void
 
     init<Message: ProtobufMessage>(_ type: Message.Type) {
         decode = { bytes in
@@ -24,17 +24,17 @@ private struct AnyRequest: Sendable {
             message.writeJSON(into: &json)
             promise((try? JSONValue.parse(Bytes(json))) != nil, "writes what is no JSON")
         }
-        read = { value, text in
-            for message in [try? Message(json: value), try? Message(json: value, in: text)] {
-                guard let message else { continue }
+        read = { value in
+            for rules in [JSONRules.etcd35, .etcd36] {
+                guard let message = try? Message.read(value, rules) else { continue }
                 var json: [UInt8] = []
                 message.writeJSON(into: &json)
                 guard let written = try? JSONValue.parse(Bytes(json)) else {
                     return promise(false, "\(Message.messageName) writes what is no JSON")
                 }
                 promise(
-                    (try? Message(json: written)) == message
-                        && (try? Message(json: written, in: Bytes(json))) == message,
+                    (try? Message.read(written, .etcd35)) == message
+                        && (try? Message.read(written, .etcd36)) == message,
                     "\(Message.messageName) is another after writing as JSON")
             }
         }
@@ -118,7 +118,7 @@ enum CallFuzzing {
         let value = try? JSONValue.parse(Bytes(text))
         var scanner = JSONScanner()
         scan: for byte in text {
-            do throws(JSONScanner.Failure) {
+            do throws(JSONFlaw) {
                 var step = try scanner.feed(byte)
                 while step == .endedBefore { step = try scanner.feed(byte) }
             } catch {
@@ -126,6 +126,6 @@ enum CallFuzzing {
                 break scan
             }
         }
-        if let value { AnyRequest.all[Int(first) % AnyRequest.all.count].read(value, Bytes(text)) }
+        if let value { AnyRequest.all[Int(first) % AnyRequest.all.count].read(value) }
     }
 }

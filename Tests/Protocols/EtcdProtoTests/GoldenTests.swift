@@ -51,7 +51,7 @@ struct GoldenTests {
         var written: [UInt8] = []
         message.writeJSON(into: &written)
         #expect(try JSONValue.parse(Bytes(written)) == value, "\(type)")
-        #expect(try M(json: value) == message, "\(type)")
+        #expect(try M.read(value, .etcd35) == message, "\(type)")
     }
 
     private func isWithoutFields<M: ProtobufMessage>(_ type: M.Type) -> Bool {

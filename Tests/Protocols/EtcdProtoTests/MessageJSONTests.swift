@@ -14,8 +14,15 @@ private func json<M: ProtobufMessage>(_ message: M) -> String {
 }
 
 private func read<M: ProtobufMessage>(_ text: String) throws -> M {
-    try M(json: try JSONValue.parse(Bytes(text)))
+    try M.read(try JSONValue.parse(Bytes(text)), .etcd35)
 }
+
+private func problem<M: ProtobufMessage>(_ type: M.Type, _ text: String) -> String? {
+    #expect(throws: ProtobufJSONError.self) { try read(text) as M }?.description
+}
+
+private let base64 = " must be a string in standard base64 with padding"
+private let results = " must be one of EQUAL, GREATER, LESS, NOT_EQUAL"
 
 @Suite("JSON form of messages", .oneAtATime)
 struct MessageJSONTests {
@@ -29,7 +36,7 @@ struct MessageJSONTests {
                 var output: [UInt8] = []
                 message.writeJSON(into: &output)
                 let value = try JSONValue.parse(Bytes(output))
-                #expect(try M(json: value) == message, "\(type)")
+                #expect(try M.read(value, .etcd35) == message, "\(type)")
             }
         }
     }
@@ -166,108 +173,50 @@ struct MessageJSONTests {
         #expect(try read(#"{"limit":\#(text)}"#) == RangeRequest(limit: value))
     }
 
-    /// The errors of etcd 3.5.1's gateway.
+    /// The gateway of etcd 3.5.1 rejects the same requests.
     @Test(
-        "invalid values have Go's errors",
+        "an error names the field and what it must be",
         arguments: [
-            (
-                #"[]"#,
-                "json: cannot unmarshal array into Go value of type map[string]json.RawMessage"
-            ),
-            (
-                #"{"compare":{}}"#,
-                "json: cannot unmarshal object into Go value of type []json.RawMessage"
-            ),
-            (
-                #"{"compare":[5]}"#,
-                "json: cannot unmarshal number into Go value of type map[string]json.RawMessage"
-            ),
-            (
-                #"{"success":[{},{"request_put":{"key":5}}]}"#,
-                "json: cannot unmarshal number into Go value of type []uint8"
-            ),
-            (
-                #"{"success":[{"request_put":{"key":["a"]}}]}"#,
-                "json: cannot unmarshal string into Go value of type uint8"
-            ),
-            (
-                #"{"success":[{"request_put":{"key":"Y"}}]}"#,
-                "illegal base64 data at input byte 0"
-            ),
-            (
-                #"{"compare":[{"version":1.5}]}"#,
-                "json: cannot unmarshal number 1.5 into Go value of type int64"
-            ),
-            (
-                #"{"compare":[{"version":"1e3"}]}"#,
-                "json: cannot unmarshal number 1e3 into Go value of type int64"
-            ),
-            (
-                #"{"compare":[{"version":"9223372036854775808"}]}"#,
-                "json: cannot unmarshal number 9223372036854775808 into Go value of type int64"
-            ),
-            (
-                #"{"compare":[{"lease":true}]}"#,
-                "json: cannot unmarshal bool into Go value of type int64"
-            ),
-            (
-                #"{"compare":[{"lease":"{}"}]}"#,
-                "json: cannot unmarshal object into Go value of type int64"
-            ),
-            (#"{"compare":[{"lease":""}]}"#, "unexpected end of JSON input"),
-            (
-                #"{"compare":[{"lease":"+5"}]}"#,
-                "invalid character '+' looking for beginning of value"
-            ),
-            (#"{"compare":[{"lease":"05"}]}"#, "invalid character '5' after top-level value"),
-            (
-                #"{"compare":[{"result":"equal"}]}"#,
-                #"unknown value "\"equal\"" for enum etcdserverpb.Compare.CompareResult"#
-            ),
-            (
-                #"{"compare":[{"result":"a\"b"}]}"#,
-                #"unknown value "\"a\\\"b\"" for enum etcdserverpb.Compare.CompareResult"#
-            ),
-            (
-                #"{"compare":[{"result":[]}]}"#,
-                "json: cannot unmarshal array into Go value of type protoreflect.EnumNumber"
-            ),
-            (
-                #"{"compare":[{"result":99999999999}]}"#,
-                "json: cannot unmarshal number 99999999999 into Go value of type "
-                    + "protoreflect.EnumNumber"
-            ),
+            (#"{"compare":{}}"#, "compare must be an array"),
+            (#"{"compare":[5]}"#, "compare[0] must be an object"),
+            (#"{"success":[{},{"request_put":{"key":5}}]}"#, "success[1].request_put.key" + base64),
+            (#"{"compare":[{"key":["a"]}]}"#, "compare[0].key" + base64),
+            (#"{"compare":[{"key":["1"]}]}"#, "compare[0].key" + base64),
+            (#"{"compare":[{"key":[256]}]}"#, "compare[0].key" + base64),
+            (#"{"compare":[{"key":"Y"}]}"#, "compare[0].key" + base64),
+            (#"{"compare":[{"result":"equal"}]}"#, "compare[0].result" + results),
+            (#"{"compare":[{"result":[]}]}"#, "compare[0].result" + results),
+            (#"{"compare":[{"result":99999999999}]}"#, "compare[0].result" + results),
             (
                 #"{"success":[{"request_range":{"serializable":"true"}}]}"#,
-                "json: cannot unmarshal string into Go value of type bool"
+                "success[0].request_range.serializable must be true or false"
             ),
-        ])
-    func rejected(_ text: String, _ message: String) throws {
-        do {
-            let request: TxnRequest = try read(text)
-            Issue.record("decoded as \(request)")
-        } catch let error as ProtobufJSONError {
-            #expect(error.description == message)
-        }
+        ] as [(String, String)])
+    func rejected(_ text: String, _ message: String) {
+        #expect(problem(TxnRequest.self, text) == "the field " + message)
+    }
+
+    @Test(arguments: [
+        "1.5", "1.0", #""1e3""#, #""9223372036854775808""#, "true", #""{}""#, #""""#, #""+5""#,
+        #""05""#,
+    ])
+    func rejectsNumber(_ text: String) {
+        #expect(
+            problem(RangeRequest.self, #"{"limit":\#(text)}"#)
+                == "the field limit must be an integer from \(Int64.min) to \(Int64.max)")
     }
 
     @Test("unsigned numbers cannot be negative, and text must be a string")
     func otherScalars() throws {
+        #expect(problem(TxnRequest.self, "[]") == "the request must be an object")
         #expect(
-            throws: ProtobufJSONError(
-                "json: cannot unmarshal number -1 into Go value of type uint64")
-        ) {
-            let _: MemberRemoveRequest = try read(#"{"ID":-1}"#)
-        }
-        #expect(throws: ProtobufJSONError.self) {
-            let _: HashResponse = try read(#"{"hash":4294967296}"#)
-        }
+            problem(MemberRemoveRequest.self, #"{"ID":-1}"#)
+                == "the field ID must be an integer from 0 to 18446744073709551615")
         #expect(
-            throws: ProtobufJSONError(
-                "json: cannot unmarshal number into Go value of type string")
-        ) {
-            let _: AuthRoleAddRequest = try read(#"{"name":5}"#)
-        }
+            problem(HashResponse.self, #"{"hash":4294967296}"#)
+                == "the field hash must be an integer from 0 to 4294967295")
+        #expect(
+            problem(AuthRoleAddRequest.self, #"{"name":5}"#) == "the field name must be a string")
         #expect(try read(#"{"name":"\u0041é"}"#) == AuthRoleAddRequest(name: "Aé"))
     }
 
@@ -283,21 +232,19 @@ struct MessageJSONTests {
     }
 
     @Test(
-        "the error has the position of the first invalid base64 character",
-        arguments: [
-            ("Zg==", nil), ("Zm9v", nil), ("+/8=", nil), ("", nil), ("Zg\n==\r\n", nil),
-            ("Zg", 0), ("Zg=", 3), ("Zm8", 0), ("Zm9vYg", 4), ("Zm9vYg=", 7), ("-_8=", 0),
-            ("Z", 0), ("Zg==Zg==", 4), ("Zg=a", 2), ("Zg==x", 4), ("Zm9v!", 4), ("Zm9v=", 4),
-            ("Zm9vZ===", 5), ("====", 0), ("Zm9v Zm9v", 4), ("Zg==\n!", 5), ("Z=", 1),
-            ("Zm8==", 4),
-        ] as [(String, Int?)])
-    func base64Flaws(_ text: String, _ flaw: Int?) {
-        #expect(ProtobufJSON.base64Flaw(of: Bytes(text)) == flaw)
-        if flaw == nil { #expect(ProtobufJSON.readBase64(Bytes(text)) != nil) }
+        "base64 needs the standard alphabet and its padding",
+        arguments: ["Zg==", "Zm9v", "+/8=", "", "Zg\n==\r\n"].map { ($0, true) }
+            + [
+                "Zg", "Zg=", "Zm8", "Zm9vYg", "Zm9vYg=", "-_8=", "Z", "Zg==Zg==", "Zg=a",
+                "Zg==x", "Zm9v!", "Zm9v=", "Zm9vZ===", "====", "Zm9v Zm9v", "Zg==\n!", "Z=",
+                "Zm8==",
+            ].map { ($0, false) })
+    func standardBase64(_ text: String, _ isValid: Bool) {
+        #expect((ProtobufJSON.readStandardBase64(Bytes(text)) != nil) == isValid)
     }
 
     @Test("base64 of every length is decoded, and other text rejected")
-    func base64() {
+    func anyBase64() {
         let samples = [
             "": "", "f": "Zg==", "fo": "Zm8=", "foo": "Zm9v", "foob": "Zm9vYg==",
             "fooba": "Zm9vYmE=", "foobar": "Zm9vYmFy",

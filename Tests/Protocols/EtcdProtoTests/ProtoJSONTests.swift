@@ -1,4 +1,4 @@
-//  The JSON that etcd's gateway accepts since 3.6. All results are those of etcd 3.7.1.
+//  The JSON that etcd's gateway accepts since 3.6. etcd 3.7.1 accepts the same.
 
 import EtcdProto
 import JSON
@@ -12,7 +12,7 @@ private func read<M: ProtobufMessage>(_ text: String) throws -> M {
 }
 
 private func read<M: ProtobufMessage>(_ text: Bytes) throws -> M {
-    try M(json: try JSONValue.parse(text), in: text)
+    try M.read(try JSONValue.parse(text), .etcd36)
 }
 
 @Suite("JSON form of messages since etcd 3.6", .oneAtATime)
@@ -90,79 +90,51 @@ struct ProtoJSONTests {
     }
 
     @Test(
-        "errors name the first wrong value and its position",
+        "an error names the field and what is wrong",
         arguments: [
-            (#"[]"#, "syntax error (line 1:1): unexpected token ["),
-            (#"-5"#, "syntax error (line 1:1): unexpected token -5"),
-            (#""a\n""#, #"syntax error (line 1:1): unexpected token "a\n""#),
-            (#"{"success":{}}"#, "syntax error (line 1:12): unexpected token {"),
-            (#"{"success":[null]}"#, "syntax error (line 1:13): unexpected token null"),
+            ("[]", "the request must be an object"), ("-5", "the request must be an object"),
+            ("null", "the request must be an object"),
+            (#"{"success":{}}"#, "the field success must be an array"),
+            (#"{"success":[null]}"#, "the field success[0] must be an object"),
             (
                 #"{"success":[{"request_txn":{"success":5}}]}"#,
-                "syntax error (line 1:39): unexpected token 5"
+                "the field success[0].request_txn.success must be an array"
             ),
             (
-                #"{"success":[{"requestPut":{"key":5},"requestRange":{}}]}"#,
-                "(line 1:34): invalid value for bytes field key: 5"
-            ),
-            (
-                #"{"success":[{"requestPut":{}},{"request_range":{"limit":{"a":[1]}}}]}"#,
-                "(line 1:57): invalid value for int64 field limit: {"
+                #"{"success":[{},{"requestPut":{"key":[97]}}]}"#,
+                "the field success[1].request_put.key must be a string in standard base64 with "
+                    + "padding"
             ),
             (
                 #"{"success":[{"request_delete_range":{"prev_kv":5}}]}"#,
-                "(line 1:48): invalid value for bool field prevKv: 5"
-            ),
-            (
-                #"{"compare":[{"key":"YQ==","create_revision":"x"}]}"#,
-                #"(line 1:45): invalid value for int64 field createRevision: "x""#
+                "the field success[0].request_delete_range.prev_kv must be true or false"
             ),
             (
                 #"{"compare":[{"result":3000000000}]}"#,
-                "(line 1:23): invalid value for enum field result: 3000000000"
+                "the field compare[0].result must be one of EQUAL, GREATER, LESS, NOT_EQUAL"
             ),
             (
-                #"{"compare":[{"lease":"x","version":"y"}]}"#,
-                #"(line 1:22): invalid value for int64 field lease: "x""#
+                #"{"success":[{"requestPut":{"key":"YQ=="},"request_put":{}}]}"#,
+                "the field success[0].request_put occurs twice"
             ),
-            (
-                #"{"success":[{"requestPut":{"key":"YQ=="},"requestPut":{}}]}"#,
-                #"(line 1:42): duplicate field "requestPut""#
-            ),
-            (
-                #"{"success":null,"succ\u0065ss":5}"#,
-                #"(line 1:17): duplicate field "succ\u0065ss""#
-            ),
+            (#"{"success":null,"succ\u0065ss":5}"#, "the field success occurs twice"),
             (
                 #"{"compare":[{"key":"YQ==","version":1,"lease":2}]}"#,
-                #"(line 1:39): error parsing "lease", oneof etcdserverpb.Compare.target_union "#
-                    + "is already set"
+                "the field compare[0].lease cannot be combined with version"
             ),
-            ("{\n \"success\":\n  5}", "syntax error (line 3:3): unexpected token 5"),
-            (
-                "{\"é\":1,\n\"é{,\\\"\":[2,{}],\"success\":5}",
-                "syntax error (line 2:26): unexpected token 5"
-            ),
-        ])
+        ] as [(String, String)])
     func rejected(_ text: String, _ message: String) {
-        #expect(throws: ProtobufJSONError("proto: " + message)) {
-            let _: TxnRequest = try read(text)
-        }
+        let error = #expect(throws: ProtobufJSONError.self) { try read(text) as TxnRequest }
+        #expect(error?.description == message)
     }
 
-    @Test("text must be UTF-8")
+    @Test("text must be a string in UTF-8")
     func encoding() {
         let name = Bytes(Array(#"{"name":"a"#.utf8) + [0xFF] + Array(#""}"#.utf8))
-        #expect(
-            throws: ProtobufJSONError(
-                "proto: syntax error (line 1:9): invalid UTF-8 in string")
-        ) {
+        #expect(throws: ProtobufJSONError("must be valid UTF-8").inside(".name")) {
             let _: AuthRoleAddRequest = try read(name)
         }
-        #expect(
-            throws: ProtobufJSONError(
-                "proto: (line 1:27): invalid value for string field peerURLs: null")
-        ) {
+        #expect(throws: ProtobufJSONError("must be a string").inside(".peerURLs[1]")) {
             let _: MemberAddRequest = try read(#"{"peerURLs":["http://a:1",null]}"#)
         }
     }

@@ -56,7 +56,7 @@ import Testing
         _ = try JSONValue.parse(nested(199, "1"))
         for text in [nested(200, "1"), nested(201, ""), nested(100_000, "")] {
             let error = #expect(throws: JSONError.self) { try JSONValue.parse(text) }
-            #expect(error?.reason == "nested too deeply")
+            #expect(error?.kind.reason == "nested too deeply")
         }
     }
 }

@@ -12,7 +12,7 @@ import Testing
         var found: [String] = []
         var current: [UInt8] = []
         func take() { found.append(String(decoding: current, as: UTF8.self)) }
-        do throws(JSONScanner.Failure) {
+        do throws(JSONFlaw) {
             for byte in text.utf8 {
                 let step = try scanner.feed(byte)
                 if step == .endedBefore {
@@ -28,7 +28,7 @@ import Testing
             }
             if try scanner.feedEnd() { take() }
         } catch {
-            found.append("! " + error.text)
+            found.append("! " + error.reason)
         }
         return found
     }
@@ -46,24 +46,17 @@ import Testing
     }
 
     @Test(
-        "has Go's errors",
+        "rejects invalid text with the reason",
         arguments: [
-            ("xyz", "invalid character 'x' looking for beginning of value"),
-            ("{\"a\":", "unexpected EOF"), ("1e", "unexpected EOF"), ("[1", "unexpected EOF"),
-            ("{\"a\":1,}", "invalid character '}' looking for beginning of object key string"),
-            ("{\"a\" \"b\"}", "invalid character '\"' after object key"),
-            ("{\"a\":1 \"x\"}", "invalid character '\"' after object key:value pair"),
-            ("[1 2]", "invalid character '2' after array element"),
-            ("{\"a\":tru }", "invalid character ' ' in literal true (expecting 'e')"),
-            ("{\"a\":-x}", "invalid character 'x' in numeric literal"),
-            ("{\"a\":1.x}", "invalid character 'x' after decimal point in numeric literal"),
-            ("{\"a\":1ex}", "invalid character 'x' in exponent of numeric literal"),
-            ("{\"a\":\"\\q\"}", "invalid character 'q' in string escape code"),
-            ("{\"a\":\"\\u12x\"}", "invalid character 'x' in \\u hexadecimal character escape"),
-            ("{\"a\":\"\u{1}\"}", "invalid character '\\x01' in string literal"),
-            ("é", "invalid character 'Ã' looking for beginning of value"),
-            ("'", "invalid character '\\'' looking for beginning of value"),
-            ("[01]", "invalid character '1' after array element"),
+            ("xyz", "not a value"), ("{\"a\":", "a value is missing"), ("1e", "digits are missing"),
+            ("[1", "',' or ']' is missing"), ("{\"a\":1,}", "a name is missing"),
+            ("{\"a\" \"b\"}", "':' is missing"), ("{\"a\":1 \"x\"}", "',' or '}' is missing"),
+            ("[1 2]", "',' or ']' is missing"), ("{\"a\":tru }", "unknown word"),
+            ("{\"a\":-x}", "not a value"), ("{\"a\":1.x}", "digits are missing"),
+            ("{\"a\":1ex}", "digits are missing"), ("{\"a\":\"\\q\"}", "unknown escape"),
+            ("{\"a\":\"\\u12x\"}", "four hexadecimal digits are missing"),
+            ("{\"a\":\"\u{1}\"}", "a control character in a string"), ("é", "not a value"),
+            ("'", "not a value"), ("[01]", "',' or ']' is missing"),
         ])
     func wordsErrors(text: String, message: String) {
         #expect(scan(text) == ["! " + message])
@@ -72,25 +65,8 @@ import Testing
     @Test("limits the depth")
     func boundsDepth() {
         let bottomless = String(repeating: "[", count: 10_001)
-        #expect(scan(bottomless) == ["! exceeded max depth"])
+        #expect(scan(bottomless) == ["! nested too deeply"])
         let deep = String(repeating: "[", count: 10_000) + String(repeating: "]", count: 10_000)
         #expect(scan(deep) == [deep])
-    }
-
-    @Test(
-        "accepts a single value like Go's json.Unmarshal",
-        arguments: [
-            ("5", nil), (" 5 ", nil), ("-0", nil), ("null", nil), ("{\"a\":[1]}", nil),
-            ("", "unexpected end of JSON input"), (" ", "unexpected end of JSON input"),
-            ("[1", "unexpected end of JSON input"), ("\"a", "unexpected end of JSON input"),
-            ("05", "invalid character '5' after top-level value"),
-            ("1 2", "invalid character '2' after top-level value"),
-            ("{}x", "invalid character 'x' after top-level value"),
-            ("+5", "invalid character '+' looking for beginning of value"),
-            ("-", "invalid character ' ' in numeric literal"),
-            ("tru", "invalid character ' ' in literal true (expecting 'e')"),
-        ])
-    func flaws(text: String, flaw: String?) {
-        #expect(JSONScanner.flaw(of: Bytes(text)) == flaw)
     }
 }

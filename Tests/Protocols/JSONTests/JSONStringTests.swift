@@ -66,7 +66,7 @@ import Testing
             if random.oneIn(2) {
                 text[random.below(text.count)] = [0x22, 0x5C, 0x1F][random.below(3)]
             }
-            let expected = Result { () throws(JSONScanner.Failure) -> Int? in
+            let expected = Result { () throws(JSONFlaw) -> Int? in
                 var scanner = JSONScanner()
                 for (position, byte) in text.enumerated() {
                     if try scanner.feed(byte) == .ended { return position + 1 }
@@ -74,11 +74,11 @@ import Testing
                 return nil
             }
             let cut = random.below(text.count)
-            let found = Result { () throws(JSONScanner.Failure) -> Int? in
+            let found = Result { () throws(JSONFlaw) -> Int? in
                 var scanner = JSONScanner()
                 for (start, end) in [(0, cut), (cut, text.count)] {
                     let found = try Bytes(text).prefix(end).withUnsafeBytes {
-                        text throws(JSONScanner.Failure) in try scanner.feed(text, from: start)
+                        text throws(JSONFlaw) in try scanner.feed(text, from: start)
                     }
                     if let found { return found }
                 }

@@ -143,7 +143,7 @@ private final class RecordedStoreClient {
     }
 
     private func read<Message: ProtobufMessage>(_ value: JSONValue) -> Message {
-        do { return try Message(json: value) } catch {
+        do { return try Message.read(value, .etcd35) } catch {
             Issue.record("\(error)")
             return Message()
         }

@@ -199,11 +199,12 @@ package final class GatewayHandler: HTTPHandler {
     }
 
     private func request(_ body: ByteBuffer) throws(GRPCStatus) -> GatewayJSON {
-        do throws(JSONScanner.Failure) {
+        do throws(JSONError) {
             return try GatewayJSON(
-                firstIn: body, isFirstGeneration: responses.isFirstGeneration)
+                Bytes(Array(body.readableBytesView)), isFirstGeneration: responses.isFirstGeneration
+            )
         } catch {
-            throw GRPCStatus(.invalidArgument, error.text)
+            throw GRPCStatus(.invalidArgument, error.description)
         }
     }
 

@@ -117,7 +117,7 @@ final class GatewayRequests: HTTPBodySink {
         isDelivering = true
         defer { isDelivering = false }
         while !isHeld, let requestStream {
-            do throws(JSONScanner.Failure) {
+            do throws(GRPCStatus) {
                 if let value = try nextValue() {
                     messages += 1
                     requestStream.receive(.json(value))
@@ -126,7 +126,7 @@ final class GatewayRequests: HTTPBodySink {
                     return
                 }
             } catch {
-                reject(requestStream, error.text)
+                reject(requestStream, error)
             }
         }
     }
@@ -144,38 +144,45 @@ final class GatewayRequests: HTTPBodySink {
         requestStream.requestsEnded()
     }
 
-    private func reject(_ requestStream: any RequestStream, _ text: String) {
+    private func reject(_ requestStream: any RequestStream, _ status: GRPCStatus) {
         if messages > 0 { return end(requestStream) }
         release()
         call.noteMalformedRequest()
-        requestStream.interrupt(GRPCStatus(.unknown, text))
+        requestStream.interrupt(status)
     }
 
     /// Returns the next complete message, or `nil` if more bytes are needed or none are left.
-    private func nextValue() throws(JSONScanner.Failure) -> GatewayJSON? {
+    private func nextValue() throws(GRPCStatus) -> GatewayJSON? {
         guard let length = try nextLength() else { return nil }
         let bytes = pending.readBytes(length: length) ?? []
         scanned = 0
         if pending.readableBytes == 0 { pending = ByteBuffer() }
-        return try GatewayJSON(
-            Bytes(bytes), isFirstGeneration: call.responses.isFirstGeneration)
+        do throws(JSONError) {
+            return try GatewayJSON(
+                Bytes(bytes), isFirstGeneration: call.responses.isFirstGeneration)
+        } catch {
+            throw GRPCStatus(.unknown, error.description)
+        }
     }
 
-    private func nextLength() throws(JSONScanner.Failure) -> Int? {
+    private func nextLength() throws(GRPCStatus) -> Int? {
         let end = pending.withUnsafeReadableBytes { text in
-            Result { () throws(JSONScanner.Failure) in try scanner.feed(text, from: scanned) }
+            Result { () throws(JSONFlaw) in try scanner.feed(text, from: scanned) }
         }
-        if let length = try end.get() { return length }
-        scanned = pending.readableBytes
-        if hasEnded, try scanner.feedEnd() { return scanned }
+        do throws(JSONFlaw) {
+            if let length = try end.get() { return length }
+            scanned = pending.readableBytes
+            if hasEnded, try scanner.feedEnd() { return scanned }
+        } catch {
+            throw GRPCStatus(.unknown, "bad JSON: \(error.reason)")
+        }
         if !scanner.isInside {
             // Whitespace between messages.
             pending = ByteBuffer()
             scanned = 0
         }
         guard scanned <= messageBytesMax else {
-            throw JSONScanner.Failure(
-                text: "message of more than \(messageBytesMax) bytes")
+            throw GRPCStatus(.unknown, "message of more than \(messageBytesMax) bytes")
         }
         return nil
     }

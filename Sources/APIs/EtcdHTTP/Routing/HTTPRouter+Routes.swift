@@ -77,8 +77,8 @@ extension HTTPRouter {
                 return
             case .isForm: form = bytes(of: body)
             case .isNone: break
-            case .malformed(let reason):
-                keys.reject(exchange, form: reason)
+            case .malformed:
+                keys.reject(exchange, form: "the Content-Type is not a valid media type")
                 return
             }
         }

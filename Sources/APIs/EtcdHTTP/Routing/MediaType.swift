@@ -19,7 +19,7 @@ enum MediaType {
         case isForm
         case isNone
         /// The header is invalid.
-        case malformed(String)
+        case malformed
     }
 
     static func formReading(of contentType: String?) -> FormReading {
@@ -28,22 +28,11 @@ enum MediaType {
         if contentType == form { return .isForm }
         let end = contentType.firstIndex(of: ";") ?? contentType.endIndex
         let type = contentType[..<end].trimmed.lowercased()
-        if let reason = fault(inType: type) { return .malformed("mime: " + reason) }
-        if !hasWellFormedParameters(contentType[end...]) {
-            return .malformed("mime: invalid media parameter")
-        }
+        let parts = type.split(separator: "/", omittingEmptySubsequences: false)
+        guard parts.count <= 2, parts.allSatisfy({ !$0.isEmpty && $0.allSatisfy(\.isToken) }),
+            hasWellFormedParameters(contentType[end...])
+        else { return .malformed }
         return type == form ? .isForm : .isNone
-    }
-
-    private static func fault(inType type: String) -> String? {
-        let first = type.prefix(while: \.isToken)
-        if first.isEmpty { return "no media type" }
-        var rest = type[first.endIndex...]
-        if rest.isEmpty { return nil }
-        guard rest.removeFirst() == "/" else { return "expected slash after first token" }
-        let second = rest.prefix(while: \.isToken)
-        if second.isEmpty { return "expected token after slash" }
-        return second.endIndex == rest.endIndex ? nil : "unexpected content after media subtype"
     }
 
     /// Accepts any number of `; name=token` and `; name="text"`, and a trailing semicolon.

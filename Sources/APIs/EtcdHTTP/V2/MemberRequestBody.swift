@@ -4,7 +4,7 @@ import EtcdMembership
 import JSON
 import RuntimeCore
 
-/// An error with status 400. The texts are those of etcd's parsers (Protocol/http-v2.md 5).
+/// An error with status 400. Those about URLs have etcd's texts (Protocol/http-v2.md 5).
 struct MemberRequestError: Error, Equatable {
     let message: String
 }
@@ -16,7 +16,7 @@ enum MemberRequestBody {
         do throws(JSONError) {
             value = try JSONValue.parse(body)
         } catch {
-            throw MemberRequestError(message: JSONScanner.flaw(of: body) ?? error.description)
+            throw MemberRequestError(message: error.description)
         }
         let urls = try strings(in: value)
         if urls.isEmpty { throw MemberRequestError(message: "no valid URLs given") }
@@ -33,8 +33,7 @@ enum MemberRequestBody {
     private static func strings(in value: JSONValue) throws(MemberRequestError) -> [String] {
         guard case .object(let fields) = value else {
             if case .null = value { return [] }
-            throw mismatch(
-                value, "value of type struct { PeerURLs []string \"json:\\\"peerURLs\\\"\" }")
+            throw MemberRequestError(message: "the request must be an object")
         }
         var urls: [String] = []
         for field in fields where isPeerURLs(field.name) {
@@ -49,10 +48,10 @@ enum MemberRequestBody {
                         // etcd ignores whitespace around a URL.
                         urls.append(trimmed(text))
                     } else {
-                        throw mismatch(element, "struct field .peerURLs of type string")
+                        throw wrongType
                     }
                 }
-            default: throw mismatch(field.value, "struct field .peerURLs of type []string")
+            default: throw wrongType
             }
         }
         return urls
@@ -63,9 +62,8 @@ enum MemberRequestBody {
         name.text.lowercased() == "peerurls"
     }
 
-    private static func mismatch(_ value: JSONValue, _ target: String) -> MemberRequestError {
-        MemberRequestError(message: "json: cannot unmarshal \(value.kind) into Go \(target)")
-    }
+    private static let wrongType = MemberRequestError(
+        message: "the field peerURLs must be an array of strings")
 
     private static func trimmed(_ text: String) -> String {
         var rest = Substring(text)

@@ -4,33 +4,37 @@ import JSON
 import Protobuf
 import RuntimeCore
 
-/// Finds each field of a message in a JSON object. Ignores unknown names; missing fields and `null`
-/// keep the default.
+/// Finds each field of a message in a JSON object, by its name in the proto file or in
+/// lowerCamelCase. Ignores unknown names; missing fields and `null` keep the default.
 struct MessageJSONReader: FieldVisitor {
     private let members: [JSONValue.Member]
+    private let rules: JSONRules
+    /// The field of the message's oneof that has been read.
+    private var choice: StaticString?
     /// The first error. Nothing is read after it.
     private(set) var failure: ProtobufJSONError?
 
-    /// Creates a reader for one JSON object. Returns `nil` for `null`, which stands for a message
-    /// with defaults.
     @inline(never)
-    init?(_ json: JSONValue) throws(ProtobufJSONError) {
+    init(_ json: JSONValue, _ rules: JSONRules) throws(ProtobufJSONError) {
+        self.rules = rules
         switch json {
-        case .null: return nil
         case .object(let members): self.members = members
-        default: throw ProtobufJSONError(json, isNo: "map[string]json.RawMessage")
+        case .null where rules == .etcd35: members = []
+        default: throw ProtobufJSONError("must be an object")
         }
     }
 
-    /// Finds the JSON value of a field. Its lowerCamelCase name takes precedence over the proto's
-    /// name, and a later value over an earlier one.
+    /// Returns the JSON value of a field, unless it is `null`. Where a field may occur twice, its
+    /// lowerCamelCase name takes precedence, and then the later value.
     @inline(never)
-    private func value(_ name: StaticString) -> JSONValue? {
+    private func value(_ name: StaticString) throws(ProtobufJSONError) -> JSONValue? {
         var plain: JSONValue?
         var camel: JSONValue?
         for member in members {
-            if ProtobufJSON.isName(member.name, name) { plain = member.value }
-            if ProtobufJSON.isCamelForm(member.name, of: name) { camel = member.value }
+            let isCamel = ProtobufJSON.isCamelForm(member.name, of: name)
+            guard isCamel || ProtobufJSON.isName(member.name, name) else { continue }
+            if rules == .etcd36, camel ?? plain != nil { throw ProtobufJSONError("occurs twice") }
+            if isCamel { camel = member.value } else { plain = member.value }
         }
         let value = camel ?? plain
         return value == .null ? nil : value
@@ -41,187 +45,116 @@ struct MessageJSONReader: FieldVisitor {
     private mutating func read<Value>(
         _ name: StaticString, into target: inout Value, _ convert: Convert<Value>
     ) {
-        guard failure == nil, let value = value(name) else { return }
+        guard failure == nil else { return }
         do throws(ProtobufJSONError) {
-            target = try convert(value)
+            if let value = try value(name) { target = try convert(value) }
         } catch {
-            failure = error
+            failure = error.inside(".\(name)")
         }
     }
 
-    /// Reads a repeated field from a JSON array. A `null` element stands for the default, as in Go.
+    /// Reads a repeated field from a JSON array, without the elements that `convert` turns into
+    /// `nil`.
     private mutating func readList<Element>(
-        _ name: StaticString, or empty: Element, into list: inout [Element],
-        _ convert: Convert<Element>
+        _ name: StaticString, into list: inout [Element], null: Element,
+        _ convert: Convert<Element?>
     ) {
-        read(name, into: &list) { value throws(ProtobufJSONError) in
-            guard case .array(let elements) = value else {
-                throw ProtobufJSONError(value, isNo: "[]json.RawMessage")
-            }
+        read(name, into: &list) { [rules] json throws(ProtobufJSONError) in
+            guard let elements = json.elements else { throw ProtobufJSONError("must be an array") }
             var list: [Element] = []
-            for element in elements {
-                list.append(element == .null ? empty : try convert(element))
+            for (index, element) in elements.enumerated() {
+                do throws(ProtobufJSONError) {
+                    let isDefault = rules == .etcd35 && element == .null
+                    if let value = isDefault ? null : try convert(element) { list.append(value) }
+                } catch {
+                    throw error.inside("[\(index)]")
+                }
             }
             return list
         }
     }
 
     private mutating func choose<Value>(
-        _ name: StaticString, _ set: (Value) -> Void, _ convert: Convert<Value>
+        _ name: StaticString, _ set: (Value) -> Void, _ convert: Convert<Value?>
     ) {
         var value: Value?
-        read(name, into: &value) { json throws(ProtobufJSONError) in try convert(json) }
-        if let value { set(value) }
-    }
-
-    // MARK: conversions
-
-    private static func signed(_ value: JSONValue) throws(ProtobufJSONError) -> Int64 {
-        try ProtobufJSON.integer(value, "int64")
-    }
-
-    private static func text(_ value: JSONValue) throws(ProtobufJSONError) -> String {
-        guard case .string(let bytes) = value else {
-            throw ProtobufJSONError(value, isNo: "string")
+        read(name, into: &value, convert)
+        guard let value else { return }
+        if rules == .etcd36, let choice {
+            failure = ProtobufJSONError("cannot be combined with \(choice)").inside(".\(name)")
         }
-        return bytes.text
-    }
-
-    /// Converts a JSON value to bytes. Accepts base64 and, like Go, an array of numbers.
-    private static func bytes(_ value: JSONValue) throws(ProtobufJSONError) -> Bytes {
-        switch value {
-        case .string(let text):
-            if let flaw = ProtobufJSON.base64Flaw(of: text) {
-                throw ProtobufJSONError("illegal base64 data at input byte \(flaw)")
-            }
-            return ProtobufJSON.readBase64(text) ?? .empty
-        case .array(let elements):
-            var bytes: [UInt8] = []
-            for element in elements {
-                if case .string = element { throw ProtobufJSONError(element, isNo: "uint8") }
-                bytes.append(try ProtobufJSON.integer(element, "uint8"))
-            }
-            return Bytes(bytes)
-        default: throw ProtobufJSONError(value, isNo: "[]uint8")
-        }
-    }
-
-    private static func number<E: OpenEnum>(_ value: JSONValue) throws(ProtobufJSONError) -> E {
-        guard case .string(let bytes) = value else {
-            return E(rawValue: try ProtobufJSON.integer(value, "protoreflect.EnumNumber"))
-        }
-        if let number = E.names.firstIndex(of: bytes.text) { return E(rawValue: Int32(number)) }
-        // Go quotes the JSON form of the value, which is itself quoted.
-        var shown = bytes
-        for _ in 0..<2 {
-            var quoted: [UInt8] = []
-            JSONValue.writeString(shown, into: &quoted)
-            shown = Bytes(quoted)
-        }
-        throw ProtobufJSONError("unknown value \(shown.text) for enum \(E.enumName)")
+        choice = name
+        set(value)
     }
 
     // MARK: fields
 
     @inline(never)
-    mutating func field(
-        _ number: Int, _ name: StaticString, _ value: inout Int64
-    ) {
-        read(name, into: &value, Self.signed)
+    mutating func field(_ number: Int, _ name: StaticString, _ value: inout Int64) {
+        read(name, into: &value, rules.integer)
     }
 
     @inline(never)
-    mutating func field(
-        _ number: Int, _ name: StaticString, _ value: inout UInt64
-    ) {
-        read(name, into: &value) { json throws(ProtobufJSONError) in
-            try ProtobufJSON.integer(json, "uint64")
-        }
+    mutating func field(_ number: Int, _ name: StaticString, _ value: inout UInt64) {
+        read(name, into: &value, rules.integer)
     }
 
     @inline(never)
-    mutating func field(
-        _ number: Int, _ name: StaticString, _ value: inout UInt32
-    ) {
-        read(name, into: &value) { json throws(ProtobufJSONError) in
-            try ProtobufJSON.integer(json, "uint32")
-        }
+    mutating func field(_ number: Int, _ name: StaticString, _ value: inout UInt32) {
+        read(name, into: &value, rules.integer)
     }
 
     @inline(never)
-    mutating func field(
-        _ number: Int, _ name: StaticString, _ value: inout Bool
-    ) {
-        read(name, into: &value) { json throws(ProtobufJSONError) in
-            guard let bool = json.bool else {
-                throw ProtobufJSONError(json, isNo: "bool")
-            }
-            return bool
-        }
+    mutating func field(_ number: Int, _ name: StaticString, _ value: inout Bool) {
+        read(name, into: &value, rules.bool)
     }
 
     @inline(never)
-    mutating func field(
-        _ number: Int, _ name: StaticString, _ value: inout String
-    ) {
-        read(name, into: &value, Self.text)
+    mutating func field(_ number: Int, _ name: StaticString, _ value: inout String) {
+        read(name, into: &value, rules.text)
     }
 
     @inline(never)
-    mutating func field(
-        _ number: Int, _ name: StaticString, _ value: inout Bytes
-    ) {
-        read(name, into: &value, Self.bytes)
+    mutating func field(_ number: Int, _ name: StaticString, _ value: inout Bytes) {
+        read(name, into: &value, rules.bytes)
     }
 
     @inline(never)
-    mutating func field<E: OpenEnum>(
-        _ number: Int, _ name: StaticString, _ value: inout E
-    ) {
-        read(name, into: &value, Self.number)
+    mutating func field<E: OpenEnum>(_ number: Int, _ name: StaticString, _ value: inout E) {
+        var known: E?
+        read(name, into: &known, rules.enumValue)
+        if let known { value = known }
     }
 
     @inline(never)
-    mutating func field<M: ProtobufMessage>(
-        _ number: Int, _ name: StaticString, _ value: inout M?
-    ) {
-        read(name, into: &value) { json throws(ProtobufJSONError) in try M.read(json) }
+    mutating func field<M: ProtobufMessage>(_ number: Int, _ name: StaticString, _ value: inout M?)
+    {
+        read(name, into: &value, rules.message)
     }
 
     @inline(never)
-    mutating func field(
-        _ number: Int, _ name: StaticString, _ list: inout [String]
-    ) {
-        readList(name, or: "", into: &list, Self.text)
+    mutating func field(_ number: Int, _ name: StaticString, _ list: inout [String]) {
+        readList(name, into: &list, null: "", rules.text)
     }
 
     @inline(never)
-    mutating func field(
-        _ number: Int, _ name: StaticString, _ list: inout [Bytes]
-    ) {
-        readList(name, or: .empty, into: &list, Self.bytes)
+    mutating func field(_ number: Int, _ name: StaticString, _ list: inout [Bytes]) {
+        readList(name, into: &list, null: .empty, rules.bytes)
     }
 
     @inline(never)
-    mutating func field<E: OpenEnum>(
-        _ number: Int, _ name: StaticString, _ list: inout [E]
-    ) {
-        readList(name, or: E(rawValue: 0), into: &list, Self.number)
+    mutating func field<E: OpenEnum>(_ number: Int, _ name: StaticString, _ list: inout [E]) {
+        readList(name, into: &list, null: E(rawValue: 0), rules.enumValue)
     }
 
     @inline(never)
-    mutating func field<M: ProtobufMessage>(
-        _ number: Int, _ name: StaticString, _ list: inout [M]
-    ) {
-        readList(name, or: M(), into: &list) { json throws(ProtobufJSONError) in
-            try M.read(json)
-        }
+    mutating func field<M: ProtobufMessage>(_ number: Int, _ name: StaticString, _ list: inout [M])
+    {
+        readList(name, into: &list, null: M(), rules.message)
     }
 
     @inline(never)
-    mutating func field(
-        _ number: Int, _ name: StaticString, _ list: inout KeyValueList
-    ) {
+    mutating func field(_ number: Int, _ name: StaticString, _ list: inout KeyValueList) {
         var elements: [KeyValue] = []
         field(number, name, &elements)
         if !elements.isEmpty { list = KeyValueList(elements) }
@@ -233,20 +166,20 @@ struct MessageJSONReader: FieldVisitor {
     mutating func choice(
         _ number: Int, _ name: StaticString, _ value: Int64?, _ set: (Int64) -> Void
     ) {
-        choose(name, set, Self.signed)
+        choose(name, set, rules.integer)
     }
 
     @inline(never)
     mutating func choice(
         _ number: Int, _ name: StaticString, _ value: Bytes?, _ set: (Bytes) -> Void
     ) {
-        choose(name, set, Self.bytes)
+        choose(name, set, rules.bytes)
     }
 
     @inline(never)
     mutating func choice<M: ProtobufMessage>(
         _ number: Int, _ name: StaticString, _ value: M?, _ set: (M) -> Void
     ) {
-        choose(name, set) { json throws(ProtobufJSONError) in try M.read(json) }
+        choose(name, set, rules.message)
     }
 }

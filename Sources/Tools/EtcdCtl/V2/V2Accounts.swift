@@ -47,7 +47,8 @@ struct V2Accounts: Sendable {
             )
             if [200, 201].contains(response.status) { return response }
             guard let message = response.json?["message"]?.text else {
-                throw V2Failure(message: "unexpected end of JSON input")
+                throw V2Failure(
+                    message: "the response has status \(response.status), and no message")
             }
             throw V2Failure(message: message)
         } catch {

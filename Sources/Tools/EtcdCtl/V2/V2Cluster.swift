@@ -247,7 +247,7 @@ actor V2Cluster {
             throw V2Failure(message: "Get \"\(url)/health\": \(error.message)")
         }
         guard let json = response.json else {
-            throw V2Failure(message: "unexpected end of JSON input")
+            throw V2Failure(message: "the response of \(url)/health is not JSON")
         }
         return json
     }
