@@ -219,11 +219,7 @@ extension AdmissionRecord {
                 setting: lines["replace"] ?? "", lost: MemberID(id),
                 voters: lines["replace-voters"] ?? 0)
         }
-        // Ignore a corruption with `peers-term`. Earlier releases recorded that from what peers had
-        // said, and not from the files.
-        if let part = StorageCorruption.Part(rawValue: lines["damage-part"] ?? ""),
-            lines.all("peers-term").isEmpty
-        {
+        if let part = StorageCorruption.Part(rawValue: lines["damage-part"] ?? "") {
             let evidence: StorageCorruption.Evidence =
                 lines["unreadable"] == true ? .unreadable : .mismatch
             corruption = StorageCorruption(part, lines["damage"] ?? "", evidence: evidence)

@@ -1,4 +1,4 @@
-//  The entries at which the members compare their state (Repair.md, "The comparison").
+//  The entries at which the members compare their state (Admission.md, "The comparison").
 
 import EtcdAuth
 import EtcdBackend

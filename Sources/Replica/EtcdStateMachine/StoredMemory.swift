@@ -25,7 +25,7 @@ package final class StoredMemory: Sendable {
 
     /// The stored data of one member, and its limit.
     package struct Use: Sendable, Hashable {
-        /// Stands for a member of an earlier release, which raises and ends its alarm alone.
+        /// Stands for a member that has not reported its use, so that only it ends its alarm.
         package static let unknown = Use(bytes: .max, limit: 0)
 
         package let bytes: Int

@@ -88,7 +88,7 @@ struct ReleaseChange: Sendable {
                     + "empty cluster on new volumes. Set fullnameOverride=\(other) to keep the "
                     + "name")
         }
-        if let claims = current?.claims, claims != target.claims {
+        if let current, current.claims != target.claims {
             throw Objection(
                 .final,
                 "Kubernetes does not allow changes to the persistence values. For a larger "

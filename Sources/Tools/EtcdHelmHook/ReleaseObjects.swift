@@ -41,11 +41,10 @@ struct MemberSet: Sendable {
     var size: Int
     /// The token of the restore that is in progress, during which no member runs; otherwise `nil`.
     var restore: String?
-    /// A checksum of the settings of the volume claims; `nil` if an older chart made the
-    /// StatefulSet.
-    var claims: String?
+    /// A checksum of the settings of the volume claims.
+    var claims = ""
     /// The path of this chart within its parent chart, such as `/charts/meta`. It is `nil` if there
-    /// is no parent chart, or if an older chart made the StatefulSet.
+    /// is no parent chart.
     var subchart: String?
     var template = PodSettings()
     /// The time of its creation, as a text that sorts by time.
@@ -142,7 +141,7 @@ extension MemberSet {
             name: object["metadata"]?["name"]?.text ?? "",
             size: max(members, Int(clamping: object["spec"]?["replicas"]?.unsigned ?? 0)),
             restore: annotations?["etcd-swift/restore"]?.text,
-            claims: annotations?["etcd-swift/claims"]?.text,
+            claims: annotations?["etcd-swift/claims"]?.text ?? "",
             subchart: annotations?["etcd-swift/subchart"]?.text,
             template: PodSettings(object["spec"]?["template"]),
             created: object["metadata"]?["creationTimestamp"]?.text ?? "",

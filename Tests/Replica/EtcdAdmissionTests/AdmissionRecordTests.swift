@@ -47,14 +47,6 @@ struct AdmissionRecordTests {
         }
     }
 
-    @Test("a verdict of peers that an earlier release has recorded does not count as corruption")
-    func verdictOfPeers() throws {
-        let content = "damage an older copy\ndamage-part log\npeers-term 3\nwas-ahead true\n"
-        disk[directory.admission] = Array(
-            "crc32c \(CRC32C.checksum(Bytes(content)))\n\(content)".utf8)
-        #expect(try AdmissionRecord.read(from: directory, in: disk) == AdmissionRecord())
-    }
-
     @Test("a corrupted record stops only a member without a WAL", arguments: [false, true])
     func corrupted(hasWAL: Bool) throws {
         let members = [Member(id: 1, peerURLs: ["http://a:1"], name: "a")]

@@ -1,4 +1,4 @@
-//  The changes that a repair makes to a data directory (Repair.md, "Crashes").
+//  The changes that a repair makes to a data directory (Admission.md, "Crashes").
 
 import EtcdBackend
 import EtcdMembership

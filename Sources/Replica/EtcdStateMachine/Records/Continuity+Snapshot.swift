@@ -1,4 +1,4 @@
-//  Compares a leader's snapshot with the state that it replaces (Lineage.md, "A snapshot of other
+//  Compares a leader's snapshot with the state that it replaces (Admission.md, "A snapshot of other
 //  data").
 
 package import EtcdBackend

@@ -1,5 +1,5 @@
 //  The lineage of a member's state: the origin and the past of its cluster, as recorded in the Raft
-//  log and in the database (Lineage.md).
+//  log and in the database (Admission.md).
 
 import EtcdAuth
 package import EtcdBackend
