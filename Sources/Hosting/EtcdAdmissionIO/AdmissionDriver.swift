@@ -234,7 +234,7 @@ package struct AdmissionDriver: Sendable {
         async throws
     {
         let files = PosixFileSystem()
-        let path = local.files.receivedDatabase
+        let path = local.disk.files.receivedDatabase
         try files.createDirectory(parentPath(of: path), permissions: 0o700)
         guard let peerURL = own.urls.first else {
             try await host.saveSnapshot(

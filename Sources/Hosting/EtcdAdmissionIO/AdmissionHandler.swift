@@ -71,7 +71,7 @@ package struct AdmissionHandler: HTTPHandler {
         } else if head.method == "GET", head.target.hasPrefix(PeerReport.path) {
             guard local.reportsState else { return responder.respond(503, "starting\n") }
             let (id, clusterID) = caller(after: PeerReport.path)
-            var report = local.report(for: id, of: clusterID)
+            var report = local.reporter.report(for: id, of: clusterID)
             for (peer, counters) in running?.transport.traffic ?? [] {
                 report.receivedBytes[peer] = Double(counters.receivedBytes.total)
             }
@@ -92,7 +92,7 @@ package struct AdmissionHandler: HTTPHandler {
             }
         } else {
             if let urls = head.headers.first(name: "X-Peerurls") {
-                local.noteCaller(urls.split(separator: ",").map(String.init))
+                local.contacts.noteCaller(urls.split(separator: ",").map(String.init))
             }
             next.handle(head, body: body, responder: responder)
         }
@@ -133,7 +133,7 @@ struct WaitingProbes: HTTPHandler {
         case "/livez": responder.respond(200, "ok\n")
         case "/metrics":
             var text = MetricsText()
-            local.write(into: &text)
+            AdmissionMetrics(of: local).write(into: &text)
             responder.respond(200, String(decoding: text.bytes, as: UTF8.self))
         default:
             responder.respond(
@@ -150,7 +150,7 @@ struct WaitHandler: HTTPHandler {
     func handle(
         _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
     ) {
-        let wait = local.wait
+        let wait = local.reporter.wait
         responder.respond(wait == nil ? 404 : 200, wait?.text ?? "")
     }
 }
@@ -169,7 +169,8 @@ package final class LocalSocketHandler: HTTPHandler {
     package func handle(
         _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
     ) {
-        let isProbe = head.target.prefix { $0 != "?" } == "/health" && waits.local.wait == nil
+        let isProbe =
+            head.target.prefix { $0 != "?" } == "/health" && waits.local.reporter.wait == nil
         let handler: any HTTPHandler = probes.withLock { isProbe ? $0 : nil } ?? waits
         handler.handle(head, body: body, responder: responder)
     }

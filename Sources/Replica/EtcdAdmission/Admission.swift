@@ -186,7 +186,7 @@ package struct Admission: Procedure {
     private func stop(_ reason: StopReason) -> ProcedureStep<Query, Outcome> {
         // Errors are ignored: without this mark, `recover --if-removed` just leaves the files in
         // place.
-        if reason.isRemoval { try? local.markRemoved() }
+        if reason.isRemoval { try? local.disk.markRemoved() }
         return .finish(.stop(reason))
     }
 
@@ -216,6 +216,7 @@ package struct Admission: Procedure {
         switch (state, next) {
         case (.starting, .starting), (.starting, .empty), (.starting, .corrupted): break
         case (.starting, .unverified(let part)), (.empty, .unverified(let part)):
+            local.disk.status.withLock { $0.wasOpened = true }
             local.status.withLock {
                 $0.state = .unverified
                 $0.opened = part.opened
@@ -228,7 +229,7 @@ package struct Admission: Procedure {
 
     private func admit() throws {
         guard case .unverified = state else { preconditionFailure("the files are not verified") }
-        let record = local.record
+        let record = local.disk.record
         precondition(
             record.corruption == nil && record.phase != .emptying, "the files are corrupted")
         precondition(record.founder == nil, "the ID is still on offer")
@@ -257,7 +258,7 @@ package struct Admission: Procedure {
             return .ask(.announce("serving as \(local.settings.name) again"))
         }
         guard let notice, round.isDue(notice.subject) else { return .wait }
-        local.recordConflict(notice)
+        local.disk.recordConflict(notice)
         let soon = now.advanced(byMilliseconds: Self.changeMilliseconds)
         round.reminders = round.reminders.mapValues { min($0, soon) }
         round.reminders[notice.subject] = now.advanced(byMilliseconds: Self.reminderMilliseconds)

@@ -34,14 +34,14 @@ struct Round: Sendable {
 
     mutating func begin(at now: Instant) {
         self.now = now
-        callers = local.callers
-        record = local.record
+        callers = local.contacts.callers
+        record = local.disk.record
         responses = [:]
         reminders = reminders.filter { now < $0.value }
-        changes = local.status.withLock { $0.changes }
+        changes = local.disk.status.withLock { $0.changes }
     }
 
-    var hasChangedFiles: Bool { local.status.withLock { $0.changes } != changes }
+    var hasChangedFiles: Bool { local.disk.status.withLock { $0.changes } != changes }
 
     func isDue(_ subject: String) -> Bool { reminders[subject] == nil }
 
@@ -76,7 +76,7 @@ struct Round: Sendable {
     func surveyCallers(except known: [Member]) throws -> Survey {
         let urls = known.flatMap(\.peerURLs)
         let first = try survey(Set(callers).subtracting(urls)).reports.first
-        let listed = first?.members.prefix(LocalMember.callersMax).compactMap(\.peerURLs.first)
+        let listed = first?.members.prefix(PeerContacts.callersMax).compactMap(\.peerURLs.first)
         return try survey(Set(callers + (listed ?? [])).subtracting(urls))
     }
 

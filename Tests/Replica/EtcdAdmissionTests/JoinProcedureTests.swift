@@ -33,8 +33,8 @@ struct JoinProcedureTests {
             AdmissionSettings(
                 directory: DataDirectory(root: "/data", walDirectory: ""), newcomer: newcomer),
             files: SimulatedDisk(), clock: ManualClock(), seed: 1, logger: .silent)
-        local.status.withLock { $0.record.replacement = record }
-        local.status.withLock { $0.record.rejoin = rejoin }
+        local.disk.status.withLock { $0.record.replacement = record }
+        local.disk.status.withLock { $0.record.rejoin = rejoin }
         return JoinProcedure(newcomer, local)
     }
 

@@ -70,7 +70,7 @@ extension OperatorSimulation {
         try recover()
         #expect(followed.isEmpty)
         for member in cluster.members {
-            #expect(member.start?.local.record == AdmissionRecord())
+            #expect(member.start?.local.disk.record == AdmissionRecord())
             #expect(member.process?.replica.members.snapshot.removed == removed)
         }
     }
@@ -151,7 +151,7 @@ struct OperatorScenarioTests {
         try run.expect(.behind, of: 0)
         try run.pass(3_000)
         var metrics = MetricsText()
-        run[0].start?.local.write(into: &metrics)
+        AdmissionMetrics(of: try #require(run[0].start).local).write(into: &metrics)
         let text = String(decoding: metrics.bytes, as: UTF8.self)
         #expect(text.contains("etcd_swift_waiting{situation=\"behind\"} 1"), "\(run.states)")
     }
@@ -287,7 +287,7 @@ struct OperatorScenarioTests {
         try run.make(mistake, on: [0])
         try run.expect(.corrupted, of: 0)
         #expect(run[0].lastReason.contains("of free space"))
-        #expect(run[0].start?.local.files.lastAside == nil)
+        #expect(run[0].start?.local.disk.files.lastAside == nil)
         run[0].disk.capacity = .max
         try run.recover()
         #expect(run.followed.isEmpty)
@@ -303,7 +303,7 @@ struct OperatorScenarioTests {
             machine.settings.clusterState = .auto
             try run.start([machine])
             try #require(
-                try run.wait { machine.isServing && machine.start?.local.record == .init() })
+                try run.wait { machine.isServing && machine.start?.local.disk.record == .init() })
         }
         return run
     }

@@ -182,7 +182,7 @@ final class SimulatedCluster {
         switch event {
         case .deliver(let to, let from, let bytes, let database):
             if !members[to].isRunning {
-                members[to].start?.local.noteCaller([members[from].peerURL])
+                members[to].start?.local.contacts.noteCaller([members[from].peerURL])
             }
             guard let process = process(of: to, for: event) else { return }
             try deliver(bytes, database, from: members[from], to: members[to], process)

@@ -293,8 +293,8 @@ final class SimulatedMember {
         }
         var configuration = ReplicaConfiguration(
             name: name, clientURLs: [clientURL])
-        configuration.refusesSnapshots = start?.local.record.conflict != nil
-        configuration.wasOutvoted = start?.local.record.isOutvoted == true && comparesKeys
+        configuration.refusesSnapshots = start?.local.disk.record.conflict != nil
+        configuration.wasOutvoted = start?.local.disk.record.isOutvoted == true && comparesKeys
         configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries

@@ -74,7 +74,9 @@ extension AdmissionDriver {
             client.take()?.close()
             client = try JoinClient(join, config, attempt: attempt, loop: queries.loop)
         case (.survey, let client?):
-            let reason = local.wait.flatMap { $0.situation == nil ? nil : ": \($0.reason)" }
+            let reason = local.reporter.wait.flatMap {
+                $0.situation == nil ? nil : ": \($0.reason)"
+            }
             systemd.starting(status: "joining a running cluster\(reason ?? "")", moreSeconds: 60)
             let survey = try await client.survey(peers: queries) {
                 await links.run(
@@ -112,7 +114,7 @@ extension AdmissionDriver {
     /// ID that an endpoint of `--join` reports.
     private func callingCluster(_ client: JoinClient) async -> RunningCluster? {
         guard let endpoint = await client.memberWithoutLeader() else { return nil }
-        return await queries.survey(Question(urls: local.callers)).reports
+        return await queries.survey(Question(urls: local.contacts.callers)).reports
             .first { $0.members.contains { $0.id == endpoint } }?.cluster
     }
 }

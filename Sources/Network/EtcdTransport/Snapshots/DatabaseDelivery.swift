@@ -1,4 +1,4 @@
-//  Sends a database to a member whose data is corrupted, outside of Raft (Repair.md).
+//  Sends a database to a member whose data is corrupted, outside of Raft (Admission.md).
 
 import EtcdHTTPClient
 package import EtcdHTTPServer

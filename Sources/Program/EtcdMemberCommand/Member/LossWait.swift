@@ -48,7 +48,7 @@ struct LossWait: Sendable {
         self.logger = logger
         // No leader ever has term 1, so only a restore writes such a snapshot.
         isRestored = snapshot.index > 0 && snapshot.term <= 1
-        if parts.backups != nil, !hasServed { local.lossCheck = .asking }
+        if parts.backups != nil, !hasServed { local.loss.state = .asking }
     }
 
     /// Whether the cluster has anything that a client has written, or this member has served in it.
@@ -64,7 +64,7 @@ struct LossWait: Sendable {
     /// the member has caught up with its cluster.
     func run() async -> Bool {
         if hasServed {
-            local.lossCheck = .clear
+            local.loss.state = .clear
             return true
         }
         let members = parts.replica.members.list + local.settings.initialMembers
@@ -75,17 +75,17 @@ struct LossWait: Sendable {
         var reminderAt = ContinuousClock.now
         var problem = await ask(store, &check)
         while !Task.isCancelled {
-            local.publish(check)
+            local.loss.publish(check)
             let question = local.lossQuestion(onlyConnected: store == nil)
             check.note(peers: local.lossChecks(in: await parts.admission.survey(question)))
-            local.publish(check)
+            local.loss.publish(check)
             if check.verdict == .wait {
                 if let store, check.lacksReport {
                     let report = check.report
                     problem = await briefly { try await report.write(to: store) }.problem
                 }
                 let reason = reason(of: check, store, problem: problem)
-                if reason != local.lossReason || reminderAt <= .now {
+                if reason != local.loss.reason || reminderAt <= .now {
                     reminderAt = .now + Self.reminder
                     announce(reason, check, store)
                 }
@@ -98,7 +98,7 @@ struct LossWait: Sendable {
             }
         }
         if Task.isCancelled { return false }
-        if local.lossReason.take() != nil {
+        if local.loss.reason.take() != nil {
             logger.info("no longer waiting for a restore; serving the empty cluster")
         } else if let problem {
             logger.warning(
@@ -155,7 +155,7 @@ struct LossWait: Sendable {
 
     private func announce(_ reason: String, _ check: LossCheck, _ store: (any BackupStore)?) {
         parts.admission.clients.refuseConnections()
-        local.lossReason = reason
+        local.loss.reason = reason
         var metadata = local.settings.platform.logFields(for: Situation.lostData)
         metadata["reason"] = "\(reason)"
         if let store, check.state == .lost {

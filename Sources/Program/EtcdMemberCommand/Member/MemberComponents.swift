@@ -292,7 +292,7 @@ struct MemberComponents: Sendable {
             { text in replica.v3.reader.budget.write(into: &text) },
             { text in audit?.write(into: &text) },
             { text in tls.watch.write(into: &text) },
-            { text in local.write(into: &text) },
+            { text in AdmissionMetrics(of: local).write(into: &text) },
             { text in files.write(into: &text) },
             { text in handshakes.write(into: &text) },
             { text in backups?.writeMetrics(into: &text) },

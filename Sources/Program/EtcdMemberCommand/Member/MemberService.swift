@@ -346,7 +346,7 @@ final class MemberService: Sendable {
         let part =
             parts.replica.v3.backend.corruption == nil
             ? parts.replica.status.corruption?.part : .database
-        if let part, parts.admission.local.record.corruption == nil {
+        if let part, parts.admission.local.disk.record.corruption == nil {
             // Log the remedy now, because the next startup may read too few pages to notice the
             // corruption.
             let remedy = Remedy(

@@ -156,7 +156,7 @@ struct MemberStart: AdmissionHost {
         case .newCluster, .existingCluster: try ports.listen()
         case .restart: break
         }
-        CrashReport.markBusError(at: admission.local.files.busErrorMark)
+        CrashReport.markBusError(at: admission.local.disk.files.busErrorMark)
         let files = try storage.open(mode, joined: joined, tokens: tokens)
         let parts = try assemble(files)
         opened = (files, parts, try await listen(parts))
@@ -177,10 +177,10 @@ struct MemberStart: AdmissionHost {
         let threads = MemberThreads()
         let v2State = member.v2State
         var configuration = ReplicaConfiguration(config, release: member.release)
-        configuration.refusesSnapshots = admission.local.record.conflict != nil
+        configuration.refusesSnapshots = admission.local.disk.record.conflict != nil
         // Without comparisons, nothing would end the refusal.
         configuration.wasOutvoted =
-            admission.local.record.isOutvoted && config.compareMilliseconds > 0
+            admission.local.disk.record.isOutvoted && config.compareMilliseconds > 0
         if config.backup?.archiveNanoseconds != nil { configuration.archive = ArchiveBuffer() }
         let files = PosixFileSystem()
         configuration.outageFile = OutageFile(path: DataDirectory(config).outages, in: files)

@@ -36,12 +36,12 @@ struct StartProbes: HTTPHandler {
         if local.isServing || ["/livez", "/metrics"].contains(where: target.hasPrefix) {
             return nil
         }
-        if local.lossReason != nil {
+        if local.loss.reason != nil {
             return "the member waits in the situation lost-data; see troubleshooting.md#lost-data"
         }
         if auth?.isEnabled == false { return "authentication is not enabled yet" }
         // A new member that only lacks a quorum passes this probe, as with etcd.
-        if local.lossCheck == nil || target.contains("serializable=true") { return nil }
+        if local.loss.state == nil || target.contains("serializable=true") { return nil }
         return "the member serves no clients yet"
     }
 }

@@ -77,7 +77,7 @@ package struct JoinProcedure: Procedure {
     package init(_ newcomer: Newcomer, _ local: LocalMember) {
         self.newcomer = newcomer
         self.local = local
-        let replacement = local.record.replacement.flatMap {
+        let replacement = local.disk.record.replacement.flatMap {
             $0.setting == newcomer.replaces ? $0 : nil
         }
         plan = JoinPlan(
@@ -180,7 +180,7 @@ package struct JoinProcedure: Procedure {
                 "a client URL of a peer leads to another cluster. Check --advertise-client-urls "
                     + "of all members")
         }
-        guard let rejoin = local.record.rejoin, !rejoin.hasBegun else { return }
+        guard let rejoin = local.disk.record.rejoin, !rejoin.hasBegun else { return }
         let isListed = cluster.members.contains {
             $0.id == rejoin.formerID || $0.hasAny(of: newcomer.peerURLs)
         }
@@ -190,7 +190,7 @@ package struct JoinProcedure: Procedure {
     /// Stores durably what a later startup needs to continue the join. Call it before the cluster
     /// is changed.
     private func recordBeginning() throws {
-        try local.update { record in
+        try local.disk.update { record in
             record.replacement = plan.replacement ?? record.replacement
             record.rejoin?.hasBegun = true
             // The replaced member is a voter, even if the old files were a copy of a learner's
@@ -215,7 +215,7 @@ package struct JoinProcedure: Procedure {
         case .start(let member):
             return .finish(.success(Entry(member: member, cluster: survey.cluster)))
         case .remove(let member):
-            if let lack = local.files.lackOfRoom(
+            if let lack = local.disk.files.lackOfRoom(
                 databaseBytes: survey.databaseBytes, segmentBytes: local.settings.segmentBytes)
             {
                 throw BootstrapError(description: lack, situation: .corrupted)

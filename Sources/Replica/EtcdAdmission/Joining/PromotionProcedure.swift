@@ -67,9 +67,10 @@ package struct PromotionProcedure: Procedure {
     /// Returns `nil` unless the member has added itself to the cluster. Its files must be open.
     package init?(_ member: LocalMember) {
         let settings = member.settings
-        let rejoin = member.record.rejoin
+        let rejoin = member.disk.record.rejoin
         let joins = settings.joins || settings.clusterState == .auto
-        guard let opened = member.opened, joins && member.record.hasAddedItself || rejoin != nil
+        guard let opened = member.opened,
+            joins && member.disk.record.hasAddedItself || rejoin != nil
         else { return nil }
         self.member = member
         replica = opened.replica
@@ -83,7 +84,7 @@ package struct PromotionProcedure: Procedure {
 
     /// The recorded replacement, if it still applies.
     private var replacement: Replacement? {
-        let record = member.record
+        let record = member.disk.record
         guard let replacement = record.replacement else { return nil }
         if member.settings.joins, record.rejoin == nil {
             return replacement.setting == newcomer.replaces ? replacement : nil
@@ -96,7 +97,7 @@ package struct PromotionProcedure: Procedure {
     private func finish() -> Step {
         // If this write fails, the old record does no harm, because a removed ID is never used
         // again.
-        try? member.update {
+        try? member.disk.update {
             $0.rejoin = nil
             $0.replacement = nil
             // A later start with `--auto-promote-learners` may still promote it.

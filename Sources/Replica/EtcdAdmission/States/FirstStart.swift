@@ -35,7 +35,7 @@ struct FirstStart: AdmissionState {
             return .stop(.repaired)
         }
         if plan != nil { return try formOrJoin(round) }
-        if let rejoin = local.record.rejoin {
+        if let rejoin = local.disk.record.rejoin {
             return begin(.returning(rejoin), among: settings.initialMembers, round)
         }
         if settings.joins {
@@ -49,10 +49,10 @@ struct FirstStart: AdmissionState {
         case .new: return try create(own, configured, round)
         case .existing: return try take(own, configured, round)
         case .auto:
-            try local.update { $0.founder = $0.founder ?? local.process }
+            try local.disk.update { $0.founder = $0.founder ?? local.process }
             // The ID also depends on the peer URLs, so a copy of the record at another address gets
             // another ID.
-            let token = "\(local.record.founder ?? local.process)"
+            let token = "\(local.disk.record.founder ?? local.process)"
             let id = Member(name: "", peerURLs: own.peerURLs, token: token, addedAt: nil).id
             return begin(.empty(id), among: configured, round)
         }
@@ -218,7 +218,7 @@ struct FirstStart: AdmissionState {
             // An earlier start may have removed the former member already.
             let continues = replaces.isEmpty && round.record.replacement != nil
             newcomer.replaces = continues ? newcomer.name : replaces
-            if let rejoin = round.local.record.rejoin { newcomer.promotes = !rejoin.isLearner }
+            if let rejoin = round.local.disk.record.rejoin { newcomer.promotes = !rejoin.isLearner }
             if let failure = try round.failure(of: .join(newcomer)), failure.situation != .removed {
                 return .wait(
                     milliseconds: Self.pauseAfterJoinMilliseconds,
@@ -239,7 +239,7 @@ struct FirstStart: AdmissionState {
         let cluster = entry.cluster
         if entry.mayBeRunning { try checkNotRunning(own, of: cluster.clusterID, round) }
         own.name = newcomer.name
-        try round.local.update { $0.hasAddedItself = true }
+        try round.local.disk.update { $0.hasAddedItself = true }
         return try enter(as: own, among: cluster.members, of: cluster.clusterID, round)
     }
 

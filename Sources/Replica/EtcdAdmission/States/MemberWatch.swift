@@ -12,7 +12,7 @@ import Raft
 import RuntimeCore
 
 /// The logic of `Admission` while the replica runs. It completes repairs, watches a member that is
-/// catching up, and tells the operator about peers of another lineage (Lineage.md). It closes no
+/// catching up, and tells the operator about peers of another lineage (Admission.md). It closes no
 /// connections: the transport itself rejects peers of another lineage, and reconnects when a peer
 /// returns with other files.
 struct MemberWatch: AdmissionState {
@@ -65,7 +65,7 @@ struct MemberWatch: AdmissionState {
 
     init(_ opened: OpenedMember, _ local: LocalMember) {
         self.opened = opened
-        isReturning = local.record.phase != .idle
+        isReturning = local.disk.record.phase != .idle
     }
 
     mutating func step(_ round: Round) throws -> Admission.Transition {
@@ -78,7 +78,7 @@ struct MemberWatch: AdmissionState {
         }
         // The record on disk has changed: a volume has been mounted over the directory of the
         // waiting member.
-        if round.record.abstention != nil, let record = try? local.files.readRecord(),
+        if round.record.abstention != nil, let record = try? local.disk.files.readRecord(),
             record.abstention == nil, !local.isServing
         {
             local.logger.info("the data directory has changed; starting with it")
@@ -87,12 +87,12 @@ struct MemberWatch: AdmissionState {
         if local.isServing, status.abstains {
             // A serving member has lost entries: its machine was reverted to a snapshot with its
             // memory. It catches up after a restart.
-            local.abstain(.lostEntries)
+            local.voting.suspend(of: opened, .lostEntries)
             return .stop(.repaired)
         }
         followAbstention(local)
         // After a write error, the next step tries again.
-        try? local.update { $0.isOutvoted = status.isOutvoted }
+        try? local.disk.update { $0.isOutvoted = status.isOutvoted }
         conflictSince = status.conflictsWithLeader ? conflictSince ?? round.now : nil
         // A round may run several times, and must not read all keys each time.
         if updateOwnHash() { return .wait(milliseconds: 0, notice) }
@@ -100,20 +100,20 @@ struct MemberWatch: AdmissionState {
             || !opened.strangers(among: round.callers).isSubset(of: strangers)
         {
             if try hasConflictEnded(round) {
-                try local.update { $0.conflict = nil }
+                try local.disk.update { $0.conflict = nil }
                 return .stop(.repaired)
             }
             if let conflict = try askPeers(round) {
-                local.recordConflict(conflict)
+                local.disk.recordConflict(conflict)
                 return .stop(.otherLineage)
             }
             if needsRepair {
-                try local.update { $0.fetchedIndex = nil }
+                try local.disk.update { $0.fetchedIndex = nil }
                 return .stop(.repaired)
             }
             // Forget the callers. A member that still lists this address connects again before the
             // next survey.
-            local.status.withLock { $0.callers = [] }
+            local.contacts.forgetCallers()
             nextSurvey = nil
         }
         nextSurvey = nextSurvey ?? round.now.advanced(byMilliseconds: Self.surveyMilliseconds)
@@ -128,12 +128,12 @@ struct MemberWatch: AdmissionState {
 
     private func finish(_ local: LocalMember, _ cleanUp: (RepairFiles) throws -> Void) {
         do {
-            try local.change(cleanUp)
+            try local.disk.change(cleanUp)
         } catch {
             local.logger.warning(
                 "cannot clean up after the repair", metadata: ["error": "\(error)"])
         }
-        var metadata = local.asideField
+        var metadata = local.disk.asideField
         metadata["local-member-id"] = "\(opened.id)"
         local.logger.warning("repaired the member; check its disk", metadata: metadata)
     }
@@ -161,7 +161,8 @@ struct MemberWatch: AdmissionState {
         notice = nil
         lastSurvey = lastSurvey ?? round.now
         guard
-            !status.isServing || isLeaderless || conflictsWithLeader || !status.waitingPeers.isEmpty
+            !status.isServing || isLeaderless || conflictsWithLeader
+                || local.contacts.waiting.withLock({ !$0.isEmpty })
                 || opened.others.contains(where: { opened.peers.activeSince($0.id) == nil })
                 || lastSurvey.map(round.seconds) ?? 0 >= Self.idleSurveySeconds
                 || original != nil || opened.replica.status.abstains
@@ -169,7 +170,7 @@ struct MemberWatch: AdmissionState {
         // The WAL of a member that is behind may not name its peers yet.
         let listed = round.settings.initialMembers.filter { $0.name != round.settings.name }
         let known = opened.others.isEmpty ? listed.flatMap(\.peerURLs) : []
-        let further = status.abstention == nil ? [] : known + strangers
+        let further = local.voting.abstention == nil ? [] : known + strangers
         let survey = try round.survey(around: opened, and: further)
         let own = opened.dataSummary
         let peers = survey.reports.filter { $0.clusterID == 0 || $0.clusterID == opened.clusterID }
@@ -222,7 +223,7 @@ struct MemberWatch: AdmissionState {
         about waiting: [PeerReport], _ original: OriginalCluster?, _ round: Round
     ) {
         let peers = waiting + (original?.callers ?? [])
-        round.local.status.withLock { $0.waitingPeers = peers }
+        round.local.contacts.waiting.withLock { $0 = peers }
         let urls = peers.map(\.url)
         if let (last, time) = lastWarning, last == urls,
             round.seconds(since: time) < Self.reminderSeconds
@@ -294,15 +295,15 @@ struct MemberWatch: AdmissionState {
     private func followAbstention(_ local: LocalMember) {
         let status = opened.replica.status
         if local.isServing {
-            local.recordService()
-        } else if opened.startedAlone, local.abstention == nil {
+            local.disk.recordService()
+        } else if opened.startedAlone, local.voting.abstention == nil {
             // A sole voter has no leader but itself. The leader that found it behind belongs to an
             // `OriginalCluster`, so do not record the abstention.
             status.abstains = status.hasLostEntries
-        } else if status.hasLostEntries || status.abstains && local.abstention == nil,
-            local.abstention != .lostEntries
+        } else if status.hasLostEntries || status.abstains && local.voting.abstention == nil,
+            local.voting.abstention != .lostEntries
         {
-            local.abstain(.lostEntries)
+            local.voting.suspend(of: opened, .lostEntries)
         }
     }
 
@@ -317,12 +318,12 @@ struct MemberWatch: AdmissionState {
             members: peers.first(where: \.isRunning)?.members ?? opened.cluster.members,
             peers: peers)
         if status.hasLostEntries { return try waitForNextTerm(electorate, round) }
-        guard status.leader == .none, var reason = local.abstention else { return nil }
+        guard status.leader == .none, var reason = local.voting.abstention else { return nil }
         let seconds = leaderlessSince.map(round.seconds) ?? 0
         let end = LogEnd(term: opened.summary.end.term, index: electorate.own.end?.index ?? 0)
         let isContradicted = peers.contains { $0.acknowledgement?.isBeyond(end) == true }
         if isContradicted, exchange(&reason, with: .lostEntries) == .tornTail {
-            local.abstain(reason)
+            local.voting.suspend(of: opened, reason)
         }
         if round.record.phase == .idle, round.record.fetchedIndex ?? 0 > end.index {
             // Do not vote: a leader elected against this short WAL could lack entries that the

@@ -1,4 +1,4 @@
-//  The state `corrupted`: the member gets intact files before its replica starts (Repair.md).
+//  The state `corrupted`: the member gets intact files before its replica starts (Admission.md).
 
 import EtcdDataDirectory
 import EtcdMVCC
@@ -46,8 +46,8 @@ struct Repair: AdmissionState {
         let settings = round.settings
         self.corruption = corruption
         self.failure = failure
-        wasRecorded = local.record.corruption != nil
-        let origin = local.files.origin()
+        wasRecorded = local.disk.record.corruption != nil
+        let origin = local.disk.files.origin()
         urls = origin.peerURLs(settings)
         plan = RepairPlan(origin: origin, name: settings.name, peerURLs: settings.peerURLs)
     }
@@ -60,7 +60,7 @@ struct Repair: AdmissionState {
         guard needsPeers else { return try repairAlone(round) }
         let local = round.local
         // The operator has deleted the record of the corruption, or has moved the files away.
-        if try wasRecorded && local.files.readRecord().corruption == nil
+        if try wasRecorded && local.disk.files.readRecord().corruption == nil
             || !Bootstrap.hasWAL(round.settings.directory, in: local.fileSystem)
         {
             return .stop(.repaired)
@@ -106,10 +106,10 @@ struct Repair: AdmissionState {
         local.status.withLock { $0.hasFinding = true }
         try round.ignoreForceBesidePeers()
         let isAlone = urls.isEmpty || local.forcesNewCluster
-        let rebuilds = local.files.rebuilds(after: corruption)
+        let rebuilds = local.disk.files.rebuilds(after: corruption)
         if isAlone, !rebuilds { throw failure }
         try checkPermitted(local)
-        if rebuilds, let lack = local.files.lackOfRoom() {
+        if rebuilds, let lack = local.disk.files.lackOfRoom() {
             return wait(Self.loginMilliseconds, .corrupted, lack)
         }
         if rebuilds {
@@ -128,15 +128,16 @@ struct Repair: AdmissionState {
             metadata: ["part": "\(corruption.part.rawValue)", "error": "\(corruption)"])
         needsPeers = !rebuilds
         if needsPeers { return .wait(milliseconds: 0) }
-        try local.change { try $0.rebuildDatabase(for: corruption, at: local.unixSeconds) }
-        local.logger.warning("rebuilding the database from the WAL", metadata: local.asideField)
+        try local.disk.change { try $0.rebuildDatabase(for: corruption, at: local.unixSeconds) }
+        local.logger.warning(
+            "rebuilding the database from the WAL", metadata: local.disk.asideField)
         return .stop(.repaired)
     }
 
     /// Throws unless the settings permit the repair that this corruption needs.
     private func checkPermitted(_ local: LocalMember) throws {
         // These repairs need no permission, because the member keeps its files and its ID.
-        if corruption.evidence == .shortLog || local.record.isInterruptedRebuild(corruption) {
+        if corruption.evidence == .shortLog || local.disk.record.isInterruptedRebuild(corruption) {
             return
         }
         if let (situation, reason) = local.prohibition {
@@ -166,13 +167,13 @@ struct Repair: AdmissionState {
         case .recover(let intact):
             verdict = .lostQuorum(corruption, intact: intact)
         case .catchUp:
-            try local.change {
+            try local.disk.change {
                 try $0.acceptShortWAL(
                     applied: plan.origin.applied, segmentBytes: settings.segmentBytes)
             }
             return .stop(.repaired)
         case .continueWAL:
-            let index = try local.change { _ in
+            let index = try local.disk.change { _ in
                 try Bootstrap.continueWAL(
                     of: settings.directory, in: local.fileSystem,
                     segmentBytes: settings.segmentBytes)
@@ -192,12 +193,12 @@ struct Repair: AdmissionState {
                     "it could not rejoin under a new ID, so its files stay in place: \(error)",
                     topic: error.adviceTopic)
             }
-            try local.change {
+            try local.disk.change {
                 try $0.setAllAside(for: corruption, as: rejoin, at: local.unixSeconds)
             }
             local.logger.warning(
                 "moved the corrupted files aside; rejoining under a new member ID",
-                metadata: local.asideField)
+                metadata: local.disk.asideField)
             return .stop(.repaired)
         }
         return .wait(milliseconds: Self.exitMilliseconds)
@@ -303,7 +304,7 @@ struct Repair: AdmissionState {
     ) throws -> Admission.Transition {
         // Check the free space only after a failure: the first attempt risks nothing, and the
         // peer's database may be smaller.
-        if failedFetches > 0, let lack = round.local.files.lackOfRoom() {
+        if failedFetches > 0, let lack = round.local.disk.files.lackOfRoom() {
             return wait(Self.loginMilliseconds, .corrupted, lack)
         }
         let local = round.local
@@ -321,24 +322,26 @@ struct Repair: AdmissionState {
             clusterID: clusterID)
         var problem: (any Error)? = try round.failure(of: .fetchDatabase(of: source, question))
         do {
-            if problem == nil { try local.files.checkReceived(member: localID) }
+            if problem == nil { try local.disk.files.checkReceived(member: localID) }
         } catch {
             problem = error
         }
         if let problem { return try fetchFailed(problem, at: source, peers, round) }
-        guard try local.change({ try $0.installDatabase(for: corruption, at: local.unixSeconds) })
+        guard
+            try local.disk.change({ try $0.installDatabase(for: corruption, at: local.unixSeconds) }
+            )
         else {
             return needNewID(local)
         }
         local.logger.warning(
-            "replaced the corrupted database with that of a peer", metadata: local.asideField)
+            "replaced the corrupted database with that of a peer", metadata: local.disk.asideField)
         return .stop(.repaired)
     }
 
     private mutating func fetchFailed(
         _ problem: any Error, at source: Member, _ peers: [PeerReport], _ round: Round
     ) throws -> Admission.Transition {
-        try? round.local.fileSystem.remove(round.local.files.receivedDatabase)
+        try? round.local.fileSystem.remove(round.local.disk.files.receivedDatabase)
         failedFetches += 1
         if failedFetches >= Self.fetchesMax {
             if plan.isMajorityCorrupted(peers) {

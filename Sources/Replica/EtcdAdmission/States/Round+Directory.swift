@@ -15,7 +15,7 @@ extension Round {
     func resume() throws -> Admission.Transition {
         if let transition = try awaitDirectory() { return transition }
         try checkRecord()
-        try local.change { files in
+        try local.disk.change { files in
             try files.resume()
             try files.examineBusError()
         }
@@ -34,14 +34,14 @@ extension Round {
                     "\(problem), which has another data directory. Give each member its own "
                         + "--wal-dir")
             }
-            if hasData { local.status.withLock { $0.hasWaitedForData = true } }
+            if hasData { local.disk.status.withLock { $0.hasWaitedForData = true } }
             let notice = Notice(
                 .locked, "waiting for another process to release the data directory",
                 reason: "\(problem). This member starts as soon as that process has ended")
             return .wait(milliseconds: Self.lockPauseMilliseconds, notice)
         }
         guard local.situation == .locked else { return nil }
-        if local.status.withLock({ $0.hasWaitedForData }), !hasData {
+        if local.disk.status.withLock({ $0.hasWaitedForData }), !hasData {
             throw BootstrapError(
                 description: "\(directory.member) was moved or deleted while this member waited "
                     + "for it. Put it back or restore a backup before you start the member again",
@@ -63,7 +63,7 @@ extension Round {
             try Bootstrap.checkUnused(directory, in: local.fileSystem)
             return .enter(.empty(FirstStart()))
         }
-        if local.isRepairing || local.record.corruption != nil { try ignoreForceBesidePeers() }
+        if local.isRepairing || local.disk.record.corruption != nil { try ignoreForceBesidePeers() }
         if let failure = try recordedFailure() ?? supersededFailure() {
             return .enter(.corrupted(Repair(failure, in: self)))
         }
@@ -82,7 +82,7 @@ extension Round {
     ///
     /// - Parameter hasRun: whether the ID may have voted in a directory that is gone.
     func create(_ mode: BootstrapMode, hasRun: Bool = false) throws -> Admission.Transition {
-        try local.update { record in
+        try local.disk.update { record in
             record.abstention = hasRun ? .lostEntries : nil
             record.conflict = nil
         }
@@ -97,8 +97,8 @@ extension Round {
         let isForced = mode == .restart(forcesNewCluster: true)
         // `change` also reloads the admission record, which opening a WAL with a torn tail has
         // changed.
-        try local.change { if isForced { try $0.continueAlone() } }
-        try local.update { record in
+        try local.disk.change { if isForced { try $0.continueAlone() } }
+        try local.disk.update { record in
             record.founder = nil
             // An operator has put the files of the former member back.
             if record.rejoin?.formerID == opened.id { record.rejoin = nil }
@@ -129,17 +129,17 @@ extension Round {
             "ignoring a file that fails its checksum; check the disk",
             metadata: ["path": "\(directory.admission)"])
         // The lost record may have said that the member is behind, so do not vote at once.
-        try local.update { $0.abstention = .tornTail }
+        try local.disk.update { $0.abstention = .tornTail }
     }
 
     /// Returns the error for corruption that an earlier run has recorded. Returns `nil` if there is
     /// none. Also returns `nil` if the member cannot rebuild its database from its WAL, and is the
     /// only member or has `--force-new-cluster`. The usual checks of the files apply then.
     private func recordedFailure() throws -> BootstrapError? {
-        guard var corruption = local.record.corruption else { return nil }
-        let isAlone = local.forcesNewCluster || local.files.origin().members.count == 1
-        if isAlone, !local.files.rebuilds(after: corruption) {
-            try local.update { $0.corruption = nil }
+        guard var corruption = local.disk.record.corruption else { return nil }
+        let isAlone = local.forcesNewCluster || local.disk.files.origin().members.count == 1
+        if isAlone, !local.disk.files.rebuilds(after: corruption) {
+            try local.disk.update { $0.corruption = nil }
             return nil
         }
         corruption.description +=
@@ -153,7 +153,7 @@ extension Round {
     /// the cluster has a newer member with its name and address. Only `auto` permits that.
     private func supersededFailure() throws -> BootstrapError? {
         guard record.wasRemoved, settings.mayHealItself, !local.forcesNewCluster else { return nil }
-        let origin = local.files.origin()
+        let origin = local.disk.files.origin()
         guard let id = origin.localID, let clusterID = origin.clusterID else { return nil }
         let peers = try survey(origin.peerURLs(settings), as: id, of: clusterID)
         return supersession(of: id, in: clusterID, peers).map {
@@ -187,7 +187,7 @@ extension Round {
     /// who really means the flag has stopped the peers.
     func ignoreForceBesidePeers() throws {
         guard local.forcesNewCluster, local.opened == nil else { return }
-        let origin = local.files.origin()
+        let origin = local.disk.files.origin()
         let running = try survey(origin.peerURLs(settings)).reports.filter {
             $0.isRunning && $0.clusterID == origin.clusterID
         }
@@ -211,12 +211,12 @@ extension Round {
         // No read may be served from a database with wrong keys.
         if corruption.part == .database { opened.replica.status.publishStopping() }
         if opened.cluster.members.map(\.id) == [opened.id],
-            local.prohibition != nil || !local.files.rebuilds(after: corruption)
+            local.prohibition != nil || !local.disk.files.rebuilds(after: corruption)
         {
             return reason
         }
         do {
-            try local.update { $0.corruption = corruption }
+            try local.disk.update { $0.corruption = corruption }
         } catch {
             local.logger.error("cannot record the corruption", metadata: ["error": "\(error)"])
             return reason
@@ -230,7 +230,7 @@ extension Round {
             let corruption = supersession(
                 of: opened.id, in: opened.clusterID, try survey(around: opened))
         else { return nil }
-        try local.update { $0.wasRemoved = true }
+        try local.disk.update { $0.wasRemoved = true }
         return .corrupted(corruption.description)
     }
 

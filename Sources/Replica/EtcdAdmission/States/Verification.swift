@@ -72,9 +72,9 @@ struct Verification: AdmissionState {
             .filter { $0.isBeyond(opened.summary.end) }
         opened.replica.status.recalledTerm = forgotten.map(\.term).max() ?? 0
         if hasRun || !forgotten.isEmpty || round.record.abstention == .lostEntries {
-            round.local.abstain(.lostEntries)
+            round.local.voting.suspend(of: opened, .lostEntries)
         } else if round.record.abstention == .tornTail, !opened.startedAlone {
-            round.local.abstain(.tornTail)
+            round.local.voting.suspend(of: opened, .tornTail)
         }
         return .admit
     }

@@ -1,4 +1,4 @@
-//  Decides when a member uploads Raft entries to the archive, and which ones (Archive.md).
+//  Decides when a member uploads Raft entries to the archive, and which ones (Backups.md).
 
 package import Logging
 import Raft

@@ -48,7 +48,7 @@ package struct EntryMark: Sendable, Hashable {
 }
 
 /// One file of the archive, before its encryption. The format is a protobuf message, compressed
-/// with gzip (Archive.md).
+/// with gzip (Backups.md).
 package struct ArchiveSegment: Sendable, Hashable {
     /// The settings of a member that influence how it applies an entry.
     package struct Rules: Sendable, Hashable {

@@ -1,5 +1,5 @@
 //  Keeps a database that a leader's snapshot replaces, if it may be the only copy of its keys
-//  (Lineage.md, "A snapshot of other data").
+//  (Admission.md, "A snapshot of other data").
 
 package import EtcdMVCC
 package import RuntimeCore

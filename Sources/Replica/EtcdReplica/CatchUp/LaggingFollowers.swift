@@ -1,4 +1,4 @@
-//  The leader's decisions about followers that need more than its memory has (CatchingUp.md).
+//  The leader's decisions about followers that need more than its memory has (Peers.md).
 
 import EtcdWAL
 import Logging

@@ -1,4 +1,4 @@
-//  Makes a corrupted WAL segment unnecessary while the member runs (Repair.md).
+//  Makes a corrupted WAL segment unnecessary while the member runs (Admission.md).
 
 import EtcdWAL
 import Raft

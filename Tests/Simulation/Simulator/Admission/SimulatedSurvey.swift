@@ -39,7 +39,7 @@ extension SimulatedCluster {
         of peer: SimulatedMember, at url: String, for question: Question, by caller: SimulatedMember
     ) -> PeerReport? {
         guard let start = peer.start, start.isListening else { return nil }
-        var report = start.local.report(for: question.member, of: question.clusterID)
+        var report = start.local.reporter.report(for: question.member, of: question.clusterID)
         guard peer.release.program == .etcdSwift, caller.release.program == .etcdSwift else {
             var reduced = PeerReport(ofEtcd: report.cluster, at: url)
             if question.identifiesEtcd, peer !== caller, report.member == question.member {

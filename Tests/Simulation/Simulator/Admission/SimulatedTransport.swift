@@ -63,7 +63,7 @@ extension SimulatedCluster {
                 if let found { process.connectivity.note(found) }
                 guard let called = machine(at: peer.peerURLs), network.connects(member, called)
                 else { continue }
-                called.start?.local.noteCaller([member.peerURL])
+                called.start?.local.contacts.noteCaller([member.peerURL])
                 if let theirs = called.process?.replica, theirs.members.isRemoved(member.id),
                     theirs.members.clusterID == known.clusterID,
                     !theirs.v3.lineageID.beginsDifferently(from: process.replica.v3.lineageID)

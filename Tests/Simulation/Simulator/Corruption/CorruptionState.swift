@@ -29,7 +29,7 @@ extension SimulatedCluster {
         guard exchange(&member.corruption.hasForgotten, with: false) else { return true }
         if member.corruption.mayNeedOperator { throw OperatorNeeded() }
         guard
-            member.start?.local.abstention == .lostEntries
+            member.start?.local.voting.abstention == .lostEntries
                 || plan.corruption?.isOnlyFault == true && plan.lossOneIn == 0
                 || othersAgree(without: member)
         else { return false }

@@ -212,7 +212,8 @@ final class JoinEndpoints {
         survey.databaseBytes = endpoint?.process?.replica.v3.backend.sizeBytes ?? 0
         survey.needsAllVoters = cluster.plan.isStrict
         survey.leaving = members.filter {
-            cluster.machine(at: $0.peerURLs)?.start?.local.report(for: .none, of: 0).isLeaving
+            cluster.machine(at: $0.peerURLs)?.start?.local.reporter.report(for: .none, of: 0)
+                .isLeaving
                 == true
         }.map(\.id)
         downtime = [:]

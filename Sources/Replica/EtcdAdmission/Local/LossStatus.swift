@@ -6,27 +6,37 @@ import EtcdReplica
 import Raft
 import RuntimeCore
 
-extension LocalMember {
+/// The state of this member's `LossCheck`, as its peers and probes see it. Callable from any thread.
+package final class LossStatus: Sendable {
+    private let published = Locked<(state: LossCheck.State?, witnesses: [UInt64])>((nil, []))
+    private let waitReason = Locked<String?>(nil)
+
     /// What this member has learned from its store; `nil` before it has a reason to ask.
-    package var lossCheck: LossCheck.State? {
-        get { status.withLock { $0.lossCheck } }
-        set { status.withLock { $0.lossCheck = newValue } }
+    package var state: LossCheck.State? {
+        get { published.withLock { $0.state } }
+        set { published.withLock { $0.state = newValue } }
+    }
+
+    /// Why the member waits in the situation `lostData`; `nil` if it does not.
+    package var reason: String? {
+        get { waitReason.withLock { $0 } }
+        set { waitReason.withLock { $0 = newValue } }
     }
 
     /// Tells the peers the present state of `check`.
     package func publish(_ check: LossCheck) {
-        status.withLock {
-            $0.lossCheck = check.state
-            $0.lossWitnesses = check.verdict == .wait ? check.witnesses.sorted() : []
-        }
+        let witnesses = check.verdict == .wait ? check.witnesses.sorted() : []
+        published.withLock { $0 = (check.state, witnesses) }
     }
 
-    /// Why the member waits in the situation `lostData`; `nil` if it does not.
-    package var lossReason: String? {
-        get { status.withLock { $0.lossReason } }
-        set { status.withLock { $0.lossReason = newValue } }
+    func add(to report: inout PeerReport) {
+        let published = published.withLock { $0 }
+        report.lossCheck = published.state
+        report.lossWitnesses = published.witnesses
     }
+}
 
+extension LocalMember {
     /// Returns the request for the reports of the peers.
     ///
     /// - Parameter onlyConnected: whether to skip the peers that may cost a timeout.
