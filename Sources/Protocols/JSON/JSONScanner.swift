@@ -97,7 +97,7 @@ package struct JSONScanner {
     /// if any other value is unfinished.
     package mutating func feedEnd() throws(JSONFlaw) -> Bool {
         guard isInside else { return false }
-        guard nesting.isEmpty, endNumber() else { throw .unexpectedEnd(state) }
+        guard endNumber(), nesting.isEmpty else { throw .unexpectedEnd(state) }
         return true
     }
 

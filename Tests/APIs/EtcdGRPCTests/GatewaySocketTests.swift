@@ -111,7 +111,7 @@ private final class RecordingWriter: WebSocketWriter {
         arguments: [
             ("/v3/kv/put", "{}", 3, "etcdserver: key is not provided"),
             ("/v3/kv/range", "null", 3, "the request must be an object"),
-            ("/v3/kv/range", "{x", 3, "bad JSON at byte 1: a name is missing"),
+            ("/v3/kv/range", "{x", 3, "bad JSON: a name is missing"),
             ("/v3/kv/range", "12", 3, "the request must be an object"),
             ("/v3/watch", "{x", 2, "bad JSON: a name is missing"),
             ("/v3/watch", "12", 2, "the request must be an object"),
