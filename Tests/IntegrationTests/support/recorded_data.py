@@ -39,9 +39,9 @@ def unpack(path, folder):
     return expected
 
 
-def fill(client):
+def fill(client, **sizes):
     """Data of every kind, users and roles."""
-    v3_content.fill(client)
+    v3_content.fill(client, **sizes)
     for role, kind, key, end in PERMISSIONS:
         done(client.call("RoleAdd", name=role))
         done(client.call("RoleGrantPermission", name=role,

@@ -11,7 +11,7 @@ FOREVER = 1_000_000_000
 AT_ONCE = 64
 
 
-def fill(client, seed=1, count=300):
+def fill(client, seed=1, count=300, large=400_000):
     """Writes puts, deletions, transactions, leases, unusual keys and values, and a compaction."""
     chance = random.Random(seed)
     first = 1000 * seed
@@ -34,7 +34,7 @@ def fill(client, seed=1, count=300):
                        [op_put(key, "2"), op_put("t/other", str(number))])
     for key in (b"\0", b"\xff\xfe", "ключ", b"a\0b", "x" * 2000):
         client.put(key, b"\0\xff" * 10)
-    client.put("large", "L" * 400_000)
+    client.put("large", "L" * large)
     client.put("empty")
     done(client.call("LeaseRevoke", ID=first + 3))
     revision = client.get("empty").header.revision
