@@ -1,6 +1,6 @@
 #!/bin/bash
 # Holds the tree against the rules of Sources/README.md: layering, forbidden code, sizes, links,
-# patches, format; and checks all Python, shell and JavaScript code. Fast; needs no build.
+# patches, format; and checks all Python, shell, C and JavaScript code. Fast; needs no build.
 # Usage: scripts/lint.sh [--no-format]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -23,6 +23,12 @@ python3 scripts/lint.py
 RUFF_OUTPUT_FORMAT=concise check_scripts ruff check py 'python[0-9.]*'
 # PyPI has ShellCheck only for amd64. Its findings are the same on every architecture.
 if [ "$(uname -m)" = x86_64 ]; then check_scripts shellcheck --check-sourced sh '(ba|da)?sh'; fi
+if [ -x .build/venv-lint/bin/mypy ]; then
+    .build/venv-lint/bin/python scripts/check_new_files.py
+else
+    echo "skipped the types and the C files, because mypy is missing; install it by scripts/venv.sh lint" >&2
+    [ "${CI:-}" != true ]
+fi
 python3 scripts/links.py .
 for patch in Tests/Patches/*.patch; do
     git apply --check "$patch" || { echo "$patch no longer applies; see Tests/README.md" >&2; exit 1; }

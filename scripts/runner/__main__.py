@@ -109,7 +109,7 @@ class Run:
         packages = machine.missing(*wanted) if wanted else []
         plan = [text for is_needed, text in [
             (packages, f"system packages, which takes root: {' '.join(packages)}"),
-            (lints, "Deno, mdformat, Ruff and ShellCheck of PyPI in .build/venv-lint, unless they are there"),
+            (lints, "the linters and formatters of PyPI in .build/venv-lint, unless they are there"),
             (self.needs_pytest, "pytest, clients and etcd of PyPI in .build/venv, unless they are there"),
             (self.kubernetes, f"{' '.join(self.kubernetes)} of conda-forge in .build/kubernetes"),
             (self.makes_debian, f"a small Debian system in {tempfile.gettempdir()}, unless it is there")] if is_needed]
