@@ -182,8 +182,10 @@ def diffs(keys, client):
 
         def step():
             seconds, patch = client(site, keys, directory)
-            paths = re.findall(rb"^diff --git a/(.+) b/\1$", patch, re.M)
-            check(sorted(map(bytes.decode, paths)) == sorted(edited), f"{len(paths)} of {len(edited)} files in a patch")
+            # Inside a git repository, our paths begin at its top.
+            paths = [path.decode().split(f"{os.path.basename(directory)}/", 1)[-1]
+                     for path in re.findall(rb"^diff --git a/(.+) b/\1$", patch, re.M)]
+            check(sorted(paths) == sorted(edited), f"{len(paths)} of {len(edited)} files in a patch")
             found = re.findall(rb"^(?!--- a/|\+\+\+ b/)[-+].*", patch, re.M)
             check(sorted(found) == sorted(lines), f"{len(found)} changed lines are not the {len(lines)} edited ones")
             return seconds
