@@ -1,4 +1,4 @@
-"""A member keeps its database if peers that run etcd send it a snapshot of other data (Documentation/Lineage.md)."""
+"""A member keeps its database if peers that run etcd send it a snapshot of other data (Documentation/Admission.md)."""
 
 import glob
 import shutil

@@ -1,5 +1,5 @@
 """Tests members that have the same IDs but different lineages, after an operator's mistake. No member replaces its data
-by itself, and the cluster recovers once the mistake is undone (Documentation/Lineage.md)."""
+by itself, and the cluster recovers once the mistake is undone (Documentation/Admission.md)."""
 
 import json
 import os

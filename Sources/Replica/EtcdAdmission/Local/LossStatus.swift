@@ -6,7 +6,7 @@ import EtcdReplica
 import Raft
 import RuntimeCore
 
-/// The state of this member's `LossCheck`, as its peers and probes see it. Callable from any thread.
+/// This member's `LossCheck`, as its peers and probes see it. Callable from any thread.
 package final class LossStatus: Sendable {
     private let published = Locked<(state: LossCheck.State?, witnesses: [UInt64])>((nil, []))
     private let waitReason = Locked<String?>(nil)

@@ -1,4 +1,4 @@
-//  The decisions of a repair that needs other members (Admission.md). They have no clock and no I/O.
+//  The decisions of a repair that needs other members (Admission.md), without a clock or I/O.
 
 package import EtcdDataDirectory
 package import EtcdMembership
