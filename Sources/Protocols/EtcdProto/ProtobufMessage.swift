@@ -10,7 +10,8 @@ package import RuntimeCore
 /// The binary form is canonical: fields in ascending order, without zero values. The JSON form is
 /// that of proto3 with the original field names, as etcd's gateway writes it.
 package protocol ProtobufMessage: Sendable, Hashable {
-    /// The full name in the proto files, such as `etcdserverpb.RangeRequest`.
+    /// The full name in the proto files, such as `etcdserverpb.RangeRequest`. The tests compare
+    /// the messages with those files by it.
     static var messageName: String { get }
 
     init()

@@ -27,9 +27,9 @@ package struct JSONReader {
     private var dropped = 0
     private var scanner = JSONScanner()
     /// The offset in `input` of the first byte of the last token.
-    private(set) var tokenStart = 0
+    private var tokenStart = 0
     /// The offset in `input` of the first byte after the last token.
-    package private(set) var position = 0
+    private var position = 0
 
     /// - Parameter more: returns the next part of a document that continues after `input`; `nil` at
     ///   its end.

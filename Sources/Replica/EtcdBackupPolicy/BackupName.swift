@@ -15,8 +15,7 @@ package struct BackupName: Sendable, Hashable, CustomStringConvertible {
     /// Identifies the process that made the backup: a random number in the high 32 bits, and the
     /// low 32 bits of its member ID.
     let writer: UInt64
-    /// The last Raft entry and the last revision in the backup. A backup of an earlier release may
-    /// have some later ones.
+    /// The last Raft entry and the last revision in the backup.
     package var index: UInt64
     package var revision: Int64
     package var isEncrypted = false

@@ -29,6 +29,11 @@ package final class LocalMember: Sendable {
         var isServing = false
         var reportsState = false
         var ignoresForce = false
+
+        /// `lostData` comes first, because the other situations come and go during its restore.
+        func shownSituation(loss: String?) -> Situation? {
+            loss == nil ? situation ?? promotionSituation : .lostData
+        }
     }
 
     package let settings: AdmissionSettings
@@ -64,10 +69,9 @@ package final class LocalMember: Sendable {
     package var isAdmitted: Bool { [.member, .stopping].contains(state) }
     package var reporter: MemberReporter { MemberReporter(local: self) }
     package var opened: OpenedMember? { status.withLock { $0.opened } }
-    /// Why the member waits, if it does. `lostData` comes first, because the other situations come
-    /// and go during its restore.
+    /// Why the member waits, if it does.
     package var situation: Situation? {
-        loss.reason == nil ? status.withLock { $0.situation ?? $0.promotionSituation } : .lostData
+        status.withLock { $0 }.shownSituation(loss: loss.reason)
     }
     /// True from the detection of corruption until the member serves again.
     package var isRepairing: Bool {
@@ -93,8 +97,9 @@ package final class LocalMember: Sendable {
     /// proposed, and so has caught up with its leader.
     package func noteServing() {
         if let opened { voting.restore(of: opened) }
+        // `MemberWatch` must always see the abstention or the service.
         status.withLock { $0.isServing = true }
-        disk.recordService()
+        voting.forgetAbstention()
     }
 
     /// Why an automatic repair is forbidden, whatever the peers say; `nil` if it is allowed.

@@ -15,9 +15,10 @@ package struct MemberReporter: Sendable {
     package var wait: MemberWait? {
         let status = local.status.withLock { $0 }
         if status.isServing, status.state == .member { return nil }
+        let loss = local.loss.reason
         return MemberWait(
-            activity(status), situation: local.situation,
-            reason: local.loss.reason ?? status.reason, cause: status.cause)
+            activity(status), situation: status.shownSituation(loss: loss),
+            reason: loss ?? status.reason, cause: status.cause)
     }
 
     private func activity(_ status: LocalMember.Status) -> MemberWait.Activity {

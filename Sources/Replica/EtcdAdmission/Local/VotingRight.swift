@@ -38,12 +38,16 @@ package final class VotingRight: Sendable {
             ])
     }
 
-    /// Lets a member vote that has caught up. `GuardedFiles.recordService` makes that durable.
+    /// Lets a member vote that has caught up. Call `forgetAbstention` next.
     func restore(of member: OpenedMember) {
         member.replica.status.abstains = false
         member.replica.status.mayLeadAlone = true
-        if reason.withLock({ $0.take() }) != nil {
-            logger.info("caught up with the cluster; voting again")
-        }
+    }
+
+    /// Clears the reason, also in the admission record.
+    func forgetAbstention() {
+        let wasBehind = reason.withLock { $0.take() != nil }
+        disk.recordService()
+        if wasBehind { logger.info("caught up with the cluster; voting again") }
     }
 }

@@ -84,8 +84,8 @@ struct V2KeysHeader: Equatable {
         fields.appendField(4, status.isCurrent)
         fields.appendField(5, status.lastChange.rawValue)
         fields.appendField(6, status.lastBareRequest.rawValue)
-        // Earlier versions of this program would ignore the changes. With this size of an image,
-        // they report a corrupted copy instead.
+        // A reader of format 1 would ignore the changes. With this size of an image, it
+        // reports a corrupted copy instead.
         fields.appendField(7, UInt64(1))
         for (field, chunks) in [(9, image), (10, changes)] {
             for number in [chunks.first, chunks.count, chunks.checksum] {
