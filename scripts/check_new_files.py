@@ -1,6 +1,7 @@
 """Type-checks the Python files outside Tests, and lints all C files, except those in scripts/exempt.txt.
 Usage: check_new_files.py, at the top of the repository, with the Python that has mypy and clang-format."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -25,15 +26,23 @@ def git(*words: str) -> str:
 def list_problems(exempt: set[Path]) -> list[str]:
     """Each entry must be a file, and must be in every committed version of the list."""
     problems = [f"{EXEMPT}: {path} does not exist; delete the line" for path in sorted(exempt) if not path.exists()]
+    if git("rev-parse", "--is-shallow-repository").strip() != "false":
+        print(f"the history is incomplete, so additions to {EXEMPT} may go unnoticed", flush=True)
     added: set[Path] = set()
     for commit in git("log", "--format=%H", "--", str(EXEMPT)).split():
         added |= exempt - entries(git("show", f"{commit}:./{EXEMPT}"))
     return problems + [f"{EXEMPT}: {path} was added, but the list may only shrink" for path in sorted(added)]
 
 
+def is_python(path: Path) -> bool:
+    if path.suffix or not path.is_file():
+        return path.suffix == ".py"
+    return re.match(rb"#!.*python", path.read_bytes()) is not None
+
+
 def commands(path: Path) -> list[list[str | Path]]:
     """Returns the commands that check a file."""
-    if path.suffix == ".py" and path.parts[0] != "Tests":
+    if path.parts[0] != "Tests" and is_python(path):
         return [[TOOLS / "mypy", *MYPY, path]]
     if path.suffix in (".c", ".h"):
         language = "c" if path.suffix == ".c" else "c-header"

@@ -18,6 +18,9 @@ jobs:
     container: { image: "swift:6.3-bookworm", options: --privileged --init --volume /tmp }
     steps:
       - uses: actions/checkout@v5
+        with:
+          # The lint compares scripts/exempt.txt with its earlier versions.
+          fetch-depth: 0
       - uses: actions/cache@v4
         with:
           path: ~/.cache/etcd-swift

@@ -1,5 +1,5 @@
 """Two rows of the main benchmark measure what one slow or frozen disk does to three members without
-TLS. They show the medians of five clusters, which mostly wait and therefore run side by side.
+TLS, beside etcd. They show the medians of five clusters, which mostly wait, and so run at once.
 
   slow-disk    The leader's fsyncs take 200 ms, under up to five puts a second. The row measures the
                time until another member leads, and the latencies after that.

@@ -1,5 +1,5 @@
 """The row services of the main benchmark registers 1 000 services while the leader keeps failing. It
-runs for 45 times BENCH_SECONDS, without TLS. The programs mostly wait, so they run side by side,
+runs for 45 times BENCH_SECONDS, without TLS. etcd and ours mostly wait, so they run side by side,
 with the same schedule.
 
   - Each service keeps a lease with a TTL of 15 s alive, on its own stream, as etcd's Go client does.

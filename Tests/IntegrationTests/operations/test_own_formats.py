@@ -26,13 +26,14 @@ def test_format(recording, version, closing, tmp_path):
     rows, done = listed(url, "--check", *keys, environment=ANY_AGE)
     assert done.returncode == 0 and rows[-1][0] == "restorable", done
 
-    opened = closing(harness.Member("infra0"))
-    (folder / "data").rename(opened.data_dir)
-    assert own_formats.state(opened.start().wait_ready()) == expected["end"]
-    assert opened.cluster_version() == f"{version}.0"
-    change, = ctl_json(opened, "history", "last")["events"]
-    assert change.get("author") == (None if recording.stem in WITHOUT_AUTHORS else {"address": "127.0.0.1"})
-    own_formats.assert_passwords(opened, expected["end"])
+    for directory in ("killed", "stopped"):
+        opened = closing(harness.Member("infra0"))
+        (folder / directory).rename(opened.data_dir)
+        assert own_formats.state(opened.start().wait_ready()) == expected["end"]
+        assert opened.cluster_version() == f"{version}.0"
+        change, = ctl_json(opened, "history", "last")["events"]
+        assert change.get("author") == (None if recording.stem in WITHOUT_AUTHORS else {"address": "127.0.0.1"})
+        own_formats.assert_passwords(opened, expected["end"])
 
     for source, state in ((f"{url}/{rows[0][0]}", expected["backup"]), (url, expected["end"])):
         member = restored(closing, source, *keys, "--bump-revision", "0")

@@ -17,13 +17,15 @@ EXEMPT = "scripts/old.py\nSources/old.c\n"
       "Sources/new.c": '#include "new.h"\n\nint two(void) { return 2 * one(); }\n',
       "Sources/include/new.h": "static inline int one(void) { return 1; }\n"}, None),
     ({"scripts/runner/new.py": UNTYPED}, "missing a type annotation"),
+    ({"scripts/new": f"#!/usr/bin/env python3\n{UNTYPED}"}, "missing a type annotation"),
     ({"scripts/new.py": 'count: int = "one"\n'}, "Incompatible types"),
     ({"Sources/new.c": UNUSED}, "unused variable"),
     ({"Tests/new.h": "int  one(void);\n"}, "clang-formatted"),
     ({"scripts/new.py": UNTYPED, "scripts/exempt.txt": EXEMPT + "scripts/new.py\n"}, "may only shrink"),
     ({"scripts/exempt.txt": "scripts/old.py\n"}, "unused variable"),
     ({"scripts/old.py": None}, "does not exist"),
-], ids=["clean", "no types", "wrong type", "warning", "format", "longer list", "shorter list", "deleted file"])
+], ids=["clean", "no types", "shebang", "wrong type", "warning", "format", "longer list", "shorter list",
+        "deleted file"])
 def test_change(tmp_path, files, finding):
     def commit(texts):
         for name, text in texts.items():

@@ -1,8 +1,8 @@
 """Records what a program stores, which every later build must open: record.py PROGRAM format-N
 
 It writes format-N.zip beside this file, and never replaces one. For a cluster version below 3.6 and one above, the zip
-file has a data directory, and a store with a backup and an archive. The second store is encrypted, and has its secret
-key beside it, which protects nothing else."""
+file has the data directory after a kill and after a stop, and a store with a backup and an archive. The second store is
+encrypted, and has its secret key beside it, which protects nothing else."""
 
 import os
 import pathlib
@@ -52,6 +52,8 @@ def fill_archive(member):
         done(client.call("RoleAdd", name="late"))
         done(client.call("UserAdd", name="late's", password="late"))
         done(client.call("UserGrantRole", user="late's", role="late"))
+        done(client.call("RoleGrantPermission", name="late", perm={"permType": "READ", "key": "last"}))
+        done(client.call("UserDelete", name="odd's"))
         done(client.call("AuthEnable"))
         token = done(client.call("Authenticate", **recorded_data.ROOT)).token
         done(client.call("AuthDisable", metadata=[("token", token)]))
@@ -73,8 +75,10 @@ def record(version, folder):
         states["end"] = own_formats.state(member)
         assert member.cluster_version() == f"{version}.0"
         await_archive(member)
-        member.terminate()
-        shutil.copytree(member.data_dir, folder / "data")
+        member.kill()
+        shutil.copytree(member.data_dir, folder / "killed")
+        member.start().wait_ready().terminate()
+        shutil.copytree(member.data_dir, folder / "stopped")
         return states
     finally:
         member.close()
