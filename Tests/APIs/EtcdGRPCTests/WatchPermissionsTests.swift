@@ -13,6 +13,16 @@ import Testing
 
 @Suite("Watch permissions", .oneAtATime)
 struct WatchPermissionsTests {
+    @Test("the keys of a watcher are kept exactly")
+    func keepsKeys() {
+        var random = RandomSource(seed: 1)
+        let texts =
+            [Bytes.empty, .empty, Bytes("a"), .empty] + (0..<99).map { _ in random.mixedText() }
+        for (key, end) in zip(texts, texts.dropFirst()) {
+            #expect(WatchedKeys(NamedKeys(key, rangeEnd: end)).range == (key, end))
+        }
+    }
+
     @Test("a stream retains no memory for requests that have their responses")
     func releasesRequests() throws {
         let fixture = try ServiceFixture()

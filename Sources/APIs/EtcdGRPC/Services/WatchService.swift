@@ -131,12 +131,12 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver, Watc
         guard !call.isWritable, let keys = lastNotified.flatMap({ permissions.watched[$0] }) else {
             return nil
         }
-        return UsedKeys(keys.key, rangeEnd: keys.rangeEnd)
+        return UsedKeys(keys.range.key, rangeEnd: keys.range.end)
     }
 
     func forEachWatch(_ body: (UsedKeys) -> Bool) {
-        for keys in permissions.watched.values
-        where !body(UsedKeys(keys.key, rangeEnd: keys.rangeEnd)) { return }
+        for (key, end) in permissions.watched.values.lazy.map(\.range)
+        where !body(UsedKeys(key, rangeEnd: end)) { return }
     }
 
     // MARK: private steps
@@ -177,8 +177,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver, Watc
         _ request: WatchCreateRequest, _ handle: WatchStreamHandle, _ rejection: ServerError?
     ) -> Bool {
         spans?.requested(request)
-        // The copies do not retain the request.
-        let keys = NamedKeys(Bytes(request.key.array), rangeEnd: Bytes(request.rangeEnd.array))
+        let keys = NamedKeys(request.key, rangeEnd: request.rangeEnd)
         permissions.requested(rejection == nil ? keys : nil, handler, call.context)
         guard let rejection else { return handle.create(request) }
         call.logIfDenied(GRPCStatus(rejection))
