@@ -212,7 +212,7 @@ private func setEvent(_ value: String, previous: V2NodeView? = nil) -> V2Event {
 
     @Test(arguments: [
         ";;bad", "a b", "a/", "/b", "a/b/c", "application/x-www-form-urlencoded; x",
-        "text/plain; x=\"y",
+        "text/plain; x=\"y", "application/x-www-form-urlencoded; a=1; A=2",
     ])
     func rejectsBadContentTypes(type: String) {
         let cause = "the Content-Type is not a valid media type"

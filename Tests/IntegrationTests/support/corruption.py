@@ -130,5 +130,7 @@ def move_leader(member):
     """Waits until the member is behind its leader, and runs the command that it names."""
     assert getattr(member, "advised", None) is not member.process, "the advice must work the first time"
     member.advised = member.process
-    command = last_entry(member, " move-leader ")["reason"].rpartition("run: etcdctl ")[2]
-    harness.run([harness.OURS, "ctl", *command.split()], check=True)
+    command = last_entry(member, " move-leader ")["reason"].rpartition("run: ")[2]
+    # The manual tells operators to export this variable.
+    harness.run(command.replace("etcdctl", f"{harness.OURS} ctl").split(), check=True,
+                environment={"ETCDCTL_ENDPOINTS": member.client})

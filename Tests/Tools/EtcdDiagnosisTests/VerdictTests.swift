@@ -180,6 +180,15 @@ struct VerdictTests {
         #expect(Diagnosis.findings(in: measured).first?.step?.contains(advice) == true)
     }
 
+    @Test("a member of another cluster is not told to check its network")
+    func otherClusterBesideQuorum() {
+        var measured = Measurements.healthy("a", "b", "c")
+        let wait = MemberWait(.starting, situation: .noMajority, reason: "", cause: .otherCluster)
+        measured.waiting = [("x:1", wait)]
+        #expect(measured.hasConfirmedQuorum)
+        #expect(Diagnosis.findings(in: measured).first?.step?.contains("id-mismatch") == true)
+    }
+
     @Test(
         "other processes cannot control the terminal",
         arguments: ["\u{1b}", "\u{9b}", "\u{7f}", "\r\n", "\u{202e}", "\u{2028}"])

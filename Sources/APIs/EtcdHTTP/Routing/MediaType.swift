@@ -35,16 +35,20 @@ enum MediaType {
         return type == form ? .isForm : .isNone
     }
 
-    /// Accepts any number of `; name=token` and `; name="text"`, and a trailing semicolon.
+    /// Accepts any number of `; name=token` and `; name="text"`, with different names, and a trailing
+    /// semicolon.
     private static func hasWellFormedParameters(_ text: Substring) -> Bool {
         var rest = text.drop(while: \.isBlank)
+        var names: Set<String> = []
         while !rest.isEmpty {
             guard rest.removeFirst() == ";" else { return false }
             rest = rest.drop(while: \.isBlank)
             if rest.isEmpty { return true }
             let name = rest.prefix(while: \.isToken)
             rest = rest[name.endIndex...].drop(while: \.isBlank)
-            guard !name.isEmpty, rest.first == "=" else { return false }
+            guard !name.isEmpty, rest.first == "=", names.insert(name.lowercased()).inserted else {
+                return false
+            }
             rest = rest.dropFirst().drop(while: \.isBlank)
             if rest.first == "\"" {
                 guard let close = rest.dropFirst().firstIndex(of: "\"") else { return false }

@@ -363,8 +363,9 @@ struct MemberWatch: AdmissionState {
             let successor = candidates[transfers % candidates.count]
             let endpoint = leader?.clientURLs.first ?? "LEADER"
             step =
-                "elect another leader; with your usual flags for TLS and --user, run: etcdctl "
-                + "--endpoints=\(endpoint) move-leader \(successor.id)"
+                "elect another leader; with your usual flags for TLS and --user, run: "
+                + "env -u ETCDCTL_ENDPOINTS etcdctl --endpoints=\(endpoint) "
+                + "move-leader \(successor.id)"
             if round.settings.mayHealItself, electorate.voting.count >= electorate.members.quorum,
                 ownHash != nil, comparison != .different,
                 lastTransfer.map(round.seconds) ?? .max >= Self.electionSeconds

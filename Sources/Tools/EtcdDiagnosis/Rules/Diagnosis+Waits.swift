@@ -49,12 +49,12 @@ extension MemberWait {
         if activity == .joining {
             return "the cluster may have a quorum; see troubleshooting.md#a-member-cannot-join"
         }
+        if cause == .otherCluster {
+            return "find out which side has your keys; see troubleshooting.md#cluster-id-mismatch"
+        }
         if hasQuorum {
             return "the other members have a quorum; check the peer URLs of this member, and its "
                 + "network"
-        }
-        if cause == .otherCluster {
-            return "find out which side has your keys; see troubleshooting.md#cluster-id-mismatch"
         }
         if cause == .partlyEmpty {
             return "some members have data, and others are empty. After a restore, restore the "
