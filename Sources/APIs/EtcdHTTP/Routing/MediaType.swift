@@ -35,8 +35,8 @@ enum MediaType {
         return type == form ? .isForm : .isNone
     }
 
-    /// Accepts any number of `; name=token` and `; name="text"`, with different names, and a trailing
-    /// semicolon.
+    /// Accepts any number of `; name=token` and `; name="text"`, with different names, and a
+    /// trailing semicolon.
     private static func hasWellFormedParameters(_ text: Substring) -> Bool {
         var rest = text.drop(while: \.isBlank)
         var names: Set<String> = []
