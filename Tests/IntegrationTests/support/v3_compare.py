@@ -197,7 +197,7 @@ def json_lines_of(case, response, other):
 
 # Texts of Go's JSON library and of the gateway's: any text will do.
 PARSER_TEXT = re.compile(rb'"(error|message)":"(json: |proto:|invalid character|unexpected EOF|illegal base64'
-                         rb'|unknown value|invalid grpc-timeout)')
+                         rb'|unexpected end of JSON input|unknown value|invalid grpc-timeout)')
 ANY_TEXT = re.compile(rb'"(error|message)":"(?:[^"\\]|\\.)*"')
 
 

@@ -10,6 +10,7 @@ import harness
 import rawhttp
 import tls_member
 import twins
+import v3_compare
 import v3_reference
 from v3_client import Client
 from websocket import (BINARY, CLOSE, ENDED, HANDSHAKE, PING, PONG, TEXT, WebSocket, b64)
@@ -111,6 +112,20 @@ STREAMS = {
 }
 
 
+def assert_same(theirs, ours):
+    """Only the wording of an error may differ, and only if etcd has it from a library of Go."""
+    def text(frame):
+        body = frame[1] if isinstance(frame, tuple) else b""
+        return json.dumps(body, separators=(",", ":"), sort_keys=True).encode() if isinstance(body, dict) else body
+
+    assert len(ours) == len(theirs), (ours, theirs)
+    for expected, found in zip(theirs, ours):
+        if isinstance(text(expected), bytes) and v3_compare.PARSER_TEXT.search(text(expected)):
+            expected, found = ((each[0], v3_compare.ANY_TEXT.sub(rb'"\1":"TEXT"', text(each)))
+                               for each in (expected, found))
+        assert found == expected
+
+
 @pytest.mark.parametrize("name", STREAMS)
 def test_same_frames(pair, name):
     path, script, *headers = STREAMS[name]
@@ -118,7 +133,7 @@ def test_same_frames(pair, name):
         for member in pair.members:
             post(member, "/v3/lease/grant", {"ID": 77, "TTL": 600})
     theirs, ours = pair.both(lambda member: play(member, path, script, *headers))
-    assert ours == theirs
+    assert_same(theirs, ours)
 
 
 CLOSINGS = [b"", NORMAL, b"\x03\xe8bye", b"\x03", b"\x03\xe9", b"\x03\xec", b"\x03\xed", b"\x03\xf6",
@@ -225,7 +240,7 @@ def call(member, path, body, headers=()):
 @pytest.mark.parametrize("number", range(len(CALLS)))
 def test_same_calls(older, number):
     theirs, ours = older.both(lambda member: call(member, *CALLS[number]))
-    assert ours == theirs
+    assert_same(theirs, ours)
     assert [len(ours), ours[0][0], ours[1]] == [2, TEXT, ENDED]
 
 
