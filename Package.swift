@@ -262,8 +262,8 @@ folder(
             "EtcdGRPCProxy",
             [
                 "EtcdClient", "EtcdRequestDispatch", "EtcdGRPC", "EtcdHTTPClient", "EtcdHTTPServer",
-                "EtcdNet", "EtcdProto", "EtcdTLS", "JSON", "Protobuf", "RuntimeCore", deque,
-                logging,
+                "EtcdNet", "EtcdProto", "EtcdReplica", "EtcdTLS", "JSON", "Protobuf", "RuntimeCore",
+                deque, logging,
             ] + nio, isSmall: true),
     ])
 

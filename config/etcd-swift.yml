@@ -342,7 +342,7 @@ corrupt-check-time: 0
 # turns them off. These checks raise no alarm.
 compare-interval: 1h
 
-# Time between comparisons of the members' compacted data, with the gate CompactHashCheck.
+# Time between checks for a compaction, which CompactHashCheck follows by a comparison.
 compact-hash-check-time: 1m
 
 # Feature gates as NAME=true or NAME=false, comma separated. For example, InitialCorruptCheck=true

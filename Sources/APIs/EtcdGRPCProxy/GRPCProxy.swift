@@ -6,6 +6,7 @@ package import EtcdHTTPClient
 package import EtcdHTTPServer
 package import EtcdNet
 import EtcdProto
+import EtcdReplica
 import EtcdRequestDispatch
 package import EtcdTLS
 package import Logging
@@ -166,9 +167,10 @@ package final class GRPCProxy: Sendable {
 private struct AssumedMemberStatus: MemberStatusSource {
     let knowsLeader = true
     let isLearner = false
-    let isOutvoted = false
     let electionMilliseconds: UInt64 = 1_000
     let serverVersion = SemanticVersion.etcd37
 
     var permissionGate: PermissionGate? { nil }
+
+    func may(_ duty: Duty) -> Bool { true }
 }

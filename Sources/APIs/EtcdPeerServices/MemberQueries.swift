@@ -17,7 +17,7 @@ package struct MemberQueries: Sendable {
         self.loop = loop
     }
 
-    var isOutvoted: Bool { handler.status.isOutvoted }
+    var mayGiveData: Bool { handler.status.may(.giveData) }
 
     /// Waits until this member has applied all entries that were committed before the call. Returns
     /// false if that fails.

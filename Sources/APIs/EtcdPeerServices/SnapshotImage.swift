@@ -31,7 +31,7 @@ extension PeerTransport {
     package func deliverDatabase(to id: MemberID, token: String, from member: MemberQueries)
         async throws(DatabaseDelivery.Failure)
     {
-        if member.isOutvoted {
+        guard member.mayGiveData else {
             throw DatabaseDelivery.Failure(description: "its data differs from the majority")
         }
         try await deliverDatabase(to: id, token: token) {

@@ -22,15 +22,18 @@ package protocol ReplyReceiver: AnyObject {
 package protocol EndlessResponse: AnyObject {
     /// Ends the response because the member stops, so that the client retries with another member.
     func memberStops()
-    /// Called when the member has stalled and no longer applies entries, or is outvoted. Ends the
-    /// response if it depends on these entries.
+    /// Called when the member has stalled and no longer applies entries. Ends the response if it
+    /// depends on these entries.
     func memberStalls()
+    /// Called when the member begins to refuse a kind of requests. Ends a response of that kind.
+    func memberRefuses(_ duty: Duty)
     /// Called after a change of users or roles. Ends the response if its client has lost a right.
     func usersChanged()
 }
 
 extension EndlessResponse {
     package func memberStalls() {}
+    package func memberRefuses(_ duty: Duty) { if duty == .serveKeys { memberStalls() } }
     package func usersChanged() {}
 }
 
@@ -271,17 +274,18 @@ package final class ReplyDispatchers: Sendable {
         }
     }
 
-    /// Ends the streams of clients when the member is outvoted; it admits no new watches then.
-    /// Checks five times a second until the task is cancelled.
+    /// Ends the streams of clients when the member begins to refuse their kind of requests. Checks
+    /// five times a second until the task is cancelled.
     ///
-    /// - Parameter onChange: called when that state begins or ends.
-    package func endStreams(whenOutvoted status: ReplicaStatus, onChange: () -> Void) async {
-        var isOutvoted = false
+    /// - Parameter onChange: called when a refusal begins or ends.
+    package func endStreams(refusedBy status: ReplicaStatus, onChange: () -> Void) async {
+        var refused: [Duty] = []
         while (try? await Task.sleep(for: .milliseconds(200))) != nil {
-            guard exchange(&isOutvoted, with: status.isOutvoted) != isOutvoted else { continue }
-            onChange()
-            guard isOutvoted else { continue }
-            for dispatcher in all { dispatcher.forEachEndless { $0.memberStalls() } }
+            let before: [Duty] = exchange(&refused, with: status.refusedServices)
+            if refused != before { onChange() }
+            for duty in refused where !before.contains(duty) {
+                for dispatcher in all { dispatcher.forEachEndless { $0.memberRefuses(duty) } }
+            }
         }
     }
 

@@ -119,7 +119,25 @@ package struct AdmissionDriver: Sendable {
         return nil
     }
 
-    package func survey(_ question: Question) async -> Survey { await queries.survey(question) }
+    /// Runs `Admission` for a member that has caught up. Returns true when it may accept clients,
+    /// and false as soon as the task is cancelled.
+    ///
+    /// - Parameter host: performs the queries that need the backup store or the replica.
+    package func awaitService(_ host: (Admission.Query) async -> Admission.Event) async -> Bool {
+        var admission = Admission(serving: local)
+        let outcome = try? await admission.drive { query in
+            switch query {
+            case .listStore, .reportLoss, .changeAuth: return await host(query)
+            case .announce:
+                clients.refuseConnections()
+                _ = await host(query)
+                return try await perform(query)
+            default: return try await perform(query)
+            }
+        }
+        if case .serve? = outcome { return true }
+        return false
+    }
 
     private func perform(_ query: Admission.Query) async throws -> Admission.Event? {
         switch query {
@@ -152,6 +170,7 @@ package struct AdmissionDriver: Sendable {
             return nil
         case .lockDirectory, .reportState, .open, .fetchDatabase:
             preconditionFailure("\(query) belongs to a startup")
+        case .listStore, .reportLoss, .changeAuth: preconditionFailure("\(query) needs the host")
         }
         return .done
     }

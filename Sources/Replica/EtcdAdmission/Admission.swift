@@ -11,17 +11,21 @@
 //  4. A round that runs again has changed no file except the admission record, whose changes are
 //     idempotent.
 //  5. The record is always valid (`AdmissionRecord.isValid`).
+//  6. A member accepts clients only after the states `returning`, `checkingLoss` unless its cluster
+//     has served, and `enablingAuth`, in that order, and never waits in them again.
 //
 //  The simulated operator checks two more:
 //
-//  6. With `--initial-cluster-state` `new` or `existing`, a member moves files aside or changes the
+//  7. With `--initial-cluster-state` `new` or `existing`, a member moves files aside or changes the
 //     membership only after a checksum or read error in its own files.
-//  7. A member that waits names a `Situation`. So does a member that exits, unless its machine has
-//     failed.
+//  8. A member that waits for an operator names a `Situation`. So does a member that exits, unless
+//     its machine has failed.
 
+package import EtcdBackupPolicy
 package import EtcdDataDirectory
 package import EtcdMembership
 package import EtcdProto
+package import EtcdStateMachine
 package import Logging
 package import RuntimeCore
 
@@ -35,6 +39,8 @@ package struct Admission: Procedure {
     package enum Outcome: Sendable {
         /// Start the roles with the opened files, and `PromotionProcedure` if there is one.
         case startRoles
+        /// Call `LocalMember.noteServing`, and open the client ports.
+        case serve
         case stop(StopReason)
     }
 
@@ -71,6 +77,12 @@ package struct Admission: Procedure {
         /// Open or create the files, make the replica, and serve its peer port. Start no role.
         /// Response: `opened`.
         case open(BootstrapMode)
+        /// List the backup store, within `ServiceConditions.storeSeconds`. Response: `files`.
+        case listStore
+        /// Write this report into the backup store, within the same time. Response: `done`.
+        case reportLoss(DataLossReport)
+        /// Start this request, and wait for its reply. Response: `Event(reply)`.
+        case changeAuth(AuthStep)
         /// Tell the service manager why the member waits, or that it no longer does. No response.
         case announce(String)
     }
@@ -90,7 +102,19 @@ package struct Admission: Procedure {
         case clusterID(UInt64?)
         case joined(JoinProcedure.Entry)
         case opened(OpenedMember)
+        case files([StoredFile])
         case failed(BootstrapError)
+
+        /// Creates the response to `changeAuth` from the reply; `nil` after a timeout.
+        package init(_ reply: Reply?) {
+            self =
+                switch reply {
+                case .v3(.success)?: .done
+                case .v3(.failure(let error))?, .failed(let error)?:
+                    .failed(BootstrapError(description: error.text))
+                default: .failed(BootstrapError(description: ServerError.timeout.text))
+                }
+        }
     }
 
     enum State {
@@ -108,6 +132,15 @@ package struct Admission: Procedure {
         case member(MemberWatch)
         /// The roles are about to stop.
         case stopping(StopReason)
+
+        // A second instance passes these three states, while the first one is in `member`.
+
+        /// The member has caught up. After a repair, it may have yet to become a voter again.
+        case returning(OpenedMember)
+        /// The member asks whether its new cluster has taken the place of one that lost its data.
+        case checkingLoss(LossWait)
+        /// The member enables authentication, if its settings require that.
+        case enablingAuth(AuthSetup)
     }
 
     /// The result of a round.
@@ -116,6 +149,7 @@ package struct Admission: Procedure {
         case wait(milliseconds: UInt64, Notice? = nil)
         case enter(State)
         case admit
+        case serve
         case stop(StopReason)
     }
 
@@ -147,6 +181,17 @@ package struct Admission: Procedure {
         }
     }
 
+    /// Creates the instance that decides when the member accepts clients. Create it once, when the
+    /// member has applied an entry of its own.
+    package init(serving local: LocalMember) {
+        guard let opened = local.opened, local.isAdmitted else {
+            preconditionFailure("the roles do not run")
+        }
+        self.local = local
+        round = Round(local)
+        state = .returning(opened)
+    }
+
     package mutating func run(_ event: Event, now: Instant) -> ProcedureStep<Query, Outcome> {
         wakeAt = nil
         if let (query, since) = openQuery.take() {
@@ -168,6 +213,10 @@ package struct Admission: Procedure {
                 case .admit:
                     try admit()
                     return .finish(.startRoles)
+                case .serve:
+                    guard case .enablingAuth = state else { preconditionFailure("a check is left") }
+                    local.status.withLock { $0.lastCheck = nil }
+                    return .finish(.serve)
                 case .stop(let reason): return stop(reason)
                 }
             }
@@ -208,12 +257,20 @@ package struct Admission: Procedure {
         case .corrupted(let part): try step(part, State.corrupted)
         case .member(let part): try step(part, State.member)
         case .stopping(let reason): .stop(try round.recordCorruption(behind: reason))
+        case .returning where !local.hasFormerRole: .wait(milliseconds: 100)
+        case .returning(let opened) where opened.hasServed(local):
+            .enter(.enablingAuth(AuthSetup(opened)))
+        case .returning(let opened): .enter(.checkingLoss(LossWait(opened, local.settings)))
+        case .checkingLoss(let part): try step(part, State.checkingLoss)
+        case .enablingAuth(let part): try step(part, State.enablingAuth)
         }
     }
 
     private mutating func enter(_ next: State) {
-        precondition(local.opened == nil, "the files are open")
+        precondition(local.opened == nil || state.followsCatchUp, "the files are open")
         switch (state, next) {
+        case (.returning, .enablingAuth): local.loss.state = .clear
+        case (.returning, .checkingLoss), (.checkingLoss, .enablingAuth): break
         case (.starting, .starting), (.starting, .empty), (.starting, .corrupted): break
         case (.starting, .unverified(let part)), (.empty, .unverified(let part)):
             local.disk.status.withLock { $0.wasOpened = true }
@@ -225,6 +282,12 @@ package struct Admission: Procedure {
         default: preconditionFailure("no transition leads from \(state) to \(next)")
         }
         state = next
+        if next.followsCatchUp { noteCheck(nil) }
+    }
+
+    private func noteCheck(_ notice: Notice?) {
+        local.status.withLock { $0.lastCheck = notice }
+        local.publishWait()
     }
 
     private func admit() throws {
@@ -239,6 +302,11 @@ package struct Admission: Procedure {
             $0.reason = ""
             $0.cause = nil
         }
+        // No peer may serve before this member has asked its store.
+        if let opened = local.opened, opened.conditions.store != nil, !opened.hasServed(local) {
+            local.loss.state = .asking
+        }
+        local.publishWait()
     }
 
     /// Schedules the next round. Logs the notice when it is new, and again every minute.
@@ -248,14 +316,18 @@ package struct Admission: Procedure {
         let hashing = exchange(&hashingMilliseconds, with: 0) * Self.pausePerHashing
         wakeAt = now.advanced(
             byMilliseconds: max(milliseconds, min(hashing, Self.reminderMilliseconds)))
-        let previous = local.status.withLock { status in
-            status.reason = notice?.reason ?? ""
-            status.cause = notice?.cause
-            return exchange(&status.situation, with: notice?.situation)
-        }
-        if notice == nil, previous != nil, local.isServing {
-            round.reminders = [:]
-            return .ask(.announce("serving as \(local.settings.name) again"))
+        if state.followsCatchUp {
+            noteCheck(notice)
+        } else {
+            let previous = local.status.withLock { status in
+                status.reason = notice?.reason ?? ""
+                status.cause = notice?.cause
+                return exchange(&status.situation, with: notice?.situation)
+            }
+            if notice == nil, previous != nil, local.isServing {
+                round.reminders = [:]
+                return .ask(.announce("serving as \(local.settings.name) again"))
+            }
         }
         guard let notice, round.isDue(notice.subject) else { return .wait }
         local.disk.recordConflict(notice)
@@ -267,7 +339,16 @@ package struct Admission: Procedure {
         metadata.merge(notice.metadata) { $1 }
         metadata["reason"] = "\(notice.reason)"
         local.logger.log(level: notice.level, notice.message, metadata: metadata)
-        return .ask(.announce("\(notice.message): \(notice.reason)"))
+        return .ask(.announce("\(notice.headline): \(notice.reason)"))
+    }
+}
+
+extension Admission.State {
+    fileprivate var followsCatchUp: Bool {
+        switch self {
+        case .returning, .checkingLoss, .enablingAuth: true
+        case .starting, .empty, .unverified, .corrupted, .member, .stopping: false
+        }
     }
 }
 
@@ -276,65 +357,6 @@ protocol AdmissionState: Sendable {
     /// Runs a round from its beginning. The round is run again after each response. So before its
     /// last query, it must not log, and must not change any file except the admission record.
     mutating func step(_ round: Round) throws -> Admission.Transition
-}
-
-/// A log message that tells the operator why a member waits.
-struct Notice: Sendable {
-    let situation: Situation
-    let message: Logger.Message
-    let reason: String
-    /// The key by which repeated notices are suppressed. It is equal for notices that differ only
-    /// in details, such as the revision of a peer.
-    var subject: String
-    var cause: MemberWait.Cause?
-    var adviceTopic: AdviceTopic?
-    var level = Logger.Level.warning
-    var metadata: Logger.Metadata = [:]
-
-    init(
-        _ situation: Situation, _ message: Logger.Message, reason: String, topic: AdviceTopic? = nil
-    ) {
-        self.situation = situation
-        self.message = message
-        self.reason = reason
-        subject = reason
-        adviceTopic = topic
-    }
-
-    static func otherData(against peers: [PeerReport], reason: String) -> Notice {
-        var notice = Notice(
-            .otherData,
-            "this member's data conflicts with that of its peers; keeping its files in place",
-            reason: reason)
-        notice.subject = "conflict with \(peers.map(\.url))"
-        notice.level = .error
-        return notice
-    }
-
-    static func noMajority(_ missing: [Member], _ survey: Survey, of clusterID: UInt64) -> Notice {
-        var survey = survey
-        let urls = missing.flatMap(\.peerURLs)
-        let others = survey.reports.filter { $0.clusterID != clusterID && urls.contains($0.url) }
-        for peer in others {
-            survey.failures[peer.url] =
-                switch (peer.clusterID, peer.state) {
-                case (0, .empty): "is running, but has no data"
-                case (0, let state): "is in the state \(state)"
-                case (let id, _): "is in another cluster, \(String(id, radix: 16))"
-                }
-        }
-        let reason =
-            urls.isEmpty ? "the members have not elected a leader" : survey.problems(at: urls)
-        var notice = Notice(.noMajority, "waiting for a quorum of the members", reason: reason)
-        if others.contains(where: { $0.clusterID != 0 }) {
-            notice.cause = .otherCluster
-        } else if others.contains(where: { $0.state == .empty }) {
-            notice.cause = .partlyEmpty
-        }
-        notice.level = .info
-        notice.metadata = ["not-connected": .array(urls.map { "\($0)" })]
-        return notice
-    }
 }
 
 /// Why the process of a member exits or restarts.

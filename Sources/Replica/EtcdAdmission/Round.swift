@@ -93,7 +93,7 @@ struct Round: Sendable {
         return Dictionary(found.map { ($0.url, $0.process == local.process) }) { first, _ in first }
     }
 
-    private func survey(_ question: Question) throws -> Survey {
+    func survey(_ question: Question) throws -> Survey {
         guard !question.urls.isEmpty, case .survey(let survey) = try ask(.survey(question))
         else { return Survey() }
         return survey

@@ -57,8 +57,8 @@ package struct AdmissionRecord: Sendable, Equatable {
     package var conflict: String?
     /// Whether a run has ended with the removal of the member, which has not served since.
     package var wasRemoved = false
-    /// Whether a majority has contradicted the member's data, and no comparison has agreed since.
-    package var isOutvoted = false
+    /// The parts of its data for which the member refuses a duty, until a comparison agrees.
+    package var refusedParts: Set<DataPart> = []
 
     package init() {}
 
@@ -201,7 +201,7 @@ extension AdmissionRecord {
         lines.add("abstains", abstention?.rawValue)
         lines.add("abstains-at", abstentionIndex?.rawValue)
         lines.add("was-removed", wasRemoved)
-        lines.add("outvoted", isOutvoted ? true : nil)
+        for part in refusedParts.map(\.rawValue).sorted() { lines.add("outvoted", part) }
         return lines
     }
 
@@ -232,6 +232,7 @@ extension AdmissionRecord {
         abstention = Abstention(rawValue: lines["abstains"] ?? "")
         abstentionIndex = (lines["abstains-at"] as UInt64?).map { LogIndex($0) }
         wasRemoved = lines["was-removed"] ?? false
-        isOutvoted = lines["outvoted"] ?? false
+        // Format 3 names no part.
+        refusedParts = Set(lines.all("outvoted").map { DataPart(rawValue: $0) ?? .keys })
     }
 }

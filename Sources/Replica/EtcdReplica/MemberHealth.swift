@@ -17,7 +17,7 @@ package struct MemberHealth: OptionSet, Sendable, Hashable {
     /// The member is replacing its state by a snapshot. Only heartbeats report this.
     static let restoring = MemberHealth(rawValue: 1 << 6)
     /// A majority contradicts the member's data.
-    static let outvoted = MemberHealth(rawValue: 1 << 7)
+    static let differs = MemberHealth(rawValue: 1 << 7)
 
     package let rawValue: UInt8
 

@@ -37,11 +37,11 @@ extension Replica {
         return redacted
     }
 
-    /// The IDs of the members that are outvoted, or for which the CORRUPT alarm is active; 0 stands
-    /// for all members.
+    /// The IDs of the members that may not give out their data, or for which the CORRUPT alarm is
+    /// active; 0 stands for all members.
     package var backupSuspects: [UInt64] {
-        Set(v3.alarms.list(.corrupt).map(\.memberID) + status.outvotedMembers.map(\.rawValue))
-            .sorted()
+        let excluded: [UInt64] = status.standing.excluded(from: .giveData).keys.map(\.rawValue)
+        return Set(v3.alarms.list(.corrupt).map(\.memberID) + excluded).sorted()
     }
 
     /// The cluster, member, applied index and revision that a backup made now would have. After a

@@ -1,6 +1,7 @@
 //  One replica: the objects that its roles share, and the creation of the roles. Starts no threads
 //  and opens no sockets; the server and the simulator each do that in their own way.
 
+import EtcdAuth
 import EtcdBackend
 package import EtcdBackupPolicy
 package import EtcdMembership
@@ -41,8 +42,8 @@ package struct ReplicaConfiguration: Sendable {
     package var isV2Open = false
     /// Whether this member refuses snapshots until its Raft log has been found to match a leader's.
     package var refusesSnapshots = false
-    /// Whether the member was outvoted when it stopped (`ReplicaStatus.isOutvoted`).
-    package var wasOutvoted = false
+    /// The value of `Standing.refusedParts` when the member stopped.
+    package var refusedParts: Set<DataPart> = []
     /// A member with a higher value is preferred as leader.
     package var leaderPriority: Int8 = 0
     /// Whether leadership also moves in cases in which etcd would keep its leader, such as a slow
@@ -114,7 +115,7 @@ package final class Replica: Sendable {
     }
 
     package let configuration: ReplicaConfiguration
-    package let status = ReplicaStatus()
+    package let status: ReplicaStatus
     package let v2State: V2State
     package let v3: V3ReadState
     package let databases = SnapshotDatabases()
@@ -146,8 +147,17 @@ package final class Replica: Sendable {
         self.logger = logger
         ids = RequestIDs(member: localID, now: clock.now().wall)
         members = MemberDirectory(localID: localID, clusterID: clusterID, cluster: cluster)
-        if configuration.wasOutvoted { status.publish(outvoted: [localID], local: localID) }
+        var standing = Standing()
+        standing.localID = localID
+        standing.isAuthEnabled = v3.auth.isEnabled
+        standing.isV2Open = configuration.isV2Open
+        for part in configuration.refusedParts { standing.outvoted[part] = [localID] }
+        status = ReplicaStatus(standing)
     }
+
+    /// Whether the replica has started from the first snapshot of a restore. No leader ever has
+    /// term 1.
+    package var isRestored: Bool { snapshot.index > 0 && snapshot.term <= 1 }
 
     /// Creates the consensus role.
     ///

@@ -38,14 +38,11 @@ package final class ReplicaStatus: Sendable {
     private let healthValue = Atomic<UInt8>(0)
     private let durableWALValue = Locked<DurableWAL?>(nil)
     private let watchBacklogValue = Atomic<Int>(0)
-    private let abstainsValue = Atomic(false)
-    private let leadsAloneValue = Atomic(true)
+    private let standingValue = Locked(Standing())
+    /// A bit for each `Duty` that `standingValue` refuses, so that requests need no lock.
+    private let refusedValue = Atomic<UInt16>(0)
     private let lostEntriesValue = Atomic(false)
     private let recalledTermValue = Atomic<UInt64>(0)
-    private let differingValue = Locked<[MemberID]>([])
-    private let outvotedValue = Locked<[MemberID]>([])
-    private let isOutvotedValue = Atomic(false)
-    private let awaitsComparisonValue = Atomic(false)
     private let damageValue = Locked<StorageCorruption?>(nil)
     private let failureTopicValue = Locked<AdviceTopic?>(nil)
     private let healedWALValue = Locked<WALHealing.Finding?>(nil)
@@ -59,7 +56,34 @@ package final class ReplicaStatus: Sendable {
     let revocations = PendingRevocations()
     package let retention = WALRetention()
 
-    package init() {}
+    package init(_ standing: Standing = Standing()) { updateStanding { $0 = standing } }
+
+    /// The facts that decide what this member may do.
+    package var standing: Standing { standingValue.withLock { $0 } }
+
+    /// Changes these facts, from any thread.
+    package func updateStanding(_ change: (inout Standing) -> Void) {
+        standingValue.withLock { standing in
+            change(&standing)
+            let refused: [Duty] = Duty.allCases.filter { standing.refusal(of: $0) != nil }
+            refusedValue.store(
+                refused.reduce(0) { $0 | 1 << $1.rawValue }, ordering: .sequentiallyConsistent)
+        }
+    }
+
+    /// Returns whether this member performs a duty. Takes no lock.
+    package func may(_ duty: Duty) -> Bool {
+        refusedValue.load(ordering: .sequentiallyConsistent) & 1 << duty.rawValue == 0
+    }
+
+    /// Returns why this member does not perform a duty; `nil` if it does.
+    package func refusal(of duty: Duty) -> Refusal? { standing.refusal(of: duty) }
+
+    /// The kinds of requests that this member refuses.
+    package var refusedServices: [Duty] { Duty.services.map(\.duty).filter { !may($0) } }
+
+    /// Returns false if comparisons keep a member from leading.
+    package func mayLead(_ id: MemberID) -> Bool { standing.excluded(from: .lead)[id] == nil }
 
     /// The ID of the current leader; `.none` if no leader is known.
     package var leader: MemberID { MemberID(leaderValue.load(ordering: .sequentiallyConsistent)) }
@@ -128,8 +152,7 @@ package final class ReplicaStatus: Sendable {
         var health = MemberHealth(rawValue: healthValue.load(ordering: .sequentiallyConsistent))
         if isStorageFull { health.insert(.full) }
         if corruption != nil { health.insert(.corrupted) }
-        if abstains { health.insert(.behind) }
-        if isOutvoted { health.insert(.outvoted) }
+        if !may(.lead) { health.insert(may(.vote) ? .differs : .behind) }
         if isStopping { health.insert(.stopping) }
         if let lastProgressAt, now > lastProgressAt.advanced(byMilliseconds: stallMilliseconds) {
             health.insert(.stalled)
@@ -203,22 +226,6 @@ package final class ReplicaStatus: Sendable {
 
     func publish(durableWAL: DurableWAL) { durableWALValue.withLock { $0 = durableWAL } }
 
-    /// Whether this member neither votes nor campaigns, because it may have lost a vote or entries
-    /// that it had acknowledged. The consensus role sets it together with `hasLostEntries`; the
-    /// startup checks (`EtcdAdmission`) set and clear it.
-    package var abstains: Bool {
-        get { abstainsValue.load(ordering: .sequentiallyConsistent) }
-        set { abstainsValue.store(newValue, ordering: .sequentiallyConsistent) }
-    }
-
-    /// Whether this member may elect itself as the only voter. False until a member that has lost
-    /// entries has caught up, because its Raft log may end at a time when it was the only voter.
-    /// The startup checks (`EtcdAdmission`) set it.
-    package var mayLeadAlone: Bool {
-        get { leadsAloneValue.load(ordering: .sequentiallyConsistent) }
-        set { leadsAloneValue.store(newValue, ordering: .sequentiallyConsistent) }
-    }
-
     /// Whether this member has lost entries that it had acknowledged to the current leader.
     package var hasLostEntries: Bool { lostEntriesValue.load(ordering: .sequentiallyConsistent) }
 
@@ -227,32 +234,6 @@ package final class ReplicaStatus: Sendable {
     package var recalledTerm: Term {
         get { Term(recalledTermValue.load(ordering: .sequentiallyConsistent)) }
         set { recalledTermValue.store(newValue.rawValue, ordering: .sequentiallyConsistent) }
-    }
-
-    /// The members whose data has differed from that of the majority in the last comparison, or all
-    /// that were compared if there was no majority. `KeyComparison` sets it.
-    package var differingMembers: [MemberID] {
-        get { differingValue.withLock { $0 } }
-        set { differingValue.withLock { $0 = newValue } }
-    }
-
-    /// The members that a majority has contradicted, and that have not agreed with one since.
-    package var outvotedMembers: [MemberID] { outvotedValue.withLock { $0 } }
-    /// Whether this member is one of them. It then serves no keys, gives up its leadership, and
-    /// gives its data to no peer and to no scheduled backup. It still votes and applies entries.
-    package var isOutvoted: Bool { isOutvotedValue.load(ordering: .sequentiallyConsistent) }
-
-    /// Whether the member's first comparison has yet to end, and etcd has used its database, so
-    /// that no checksum vouches for it. Scheduled backups wait meanwhile. `KeyComparison` sets it.
-    package var awaitsComparison: Bool {
-        get { awaitsComparisonValue.load(ordering: .sequentiallyConsistent) }
-        set { awaitsComparisonValue.store(newValue, ordering: .sequentiallyConsistent) }
-    }
-
-    /// Sets `outvotedMembers` and `isOutvoted`. `KeyComparison` calls it.
-    package func publish(outvoted members: [MemberID], local: MemberID) {
-        outvotedValue.withLock { $0 = members }
-        isOutvotedValue.store(members.contains(local), ordering: .sequentiallyConsistent)
     }
 
     /// The corruption that this member has found in its data directory; `nil` if there is none.

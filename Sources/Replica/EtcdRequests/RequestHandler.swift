@@ -74,7 +74,7 @@ package final class RequestHandler: Sendable {
     /// Why this member's keys may be wrong; `nil` if nothing suggests that.
     package var dataFault: String? {
         if v3.alarms.isCorrupt { return "alarm activated: CORRUPT" }
-        return status.isOutvoted ? ServerError.outvoted.text : nil
+        return status.may(.serveKeys) ? nil : ServerError.dataDiffers.text
     }
 
     /// Why this member cannot apply writes, even if the rest of its cluster can; `nil` if it can.

@@ -4,20 +4,18 @@ import EtcdAuth
 import EtcdBackend
 import EtcdLease
 package import EtcdMVCC
+package import EtcdMembership
 package import EtcdProto
 package import Raft
 import RuntimeCore
 
 /// A summary of a member's state right after an entry at which all members compare their state.
 package struct ComparisonPoint: Sendable {
-    /// The key of `parts` for the auth revision.
-    package static let authRevisionPart = "auth revision"
-
     package let index: LogIndex
     package let revision: Int64
-    /// The checksums of the leases, the users and the v2 keys, by name (`HashKVResponse.parts`).
-    /// They omit what may differ among healthy members of etcd: the hashes of passwords, the
-    /// remaining TTLs of leases, and the indexes of v2 keys.
+    /// The checksums of all parts but the keys, by `DataPart.field` (`HashKVResponse.parts`). They
+    /// omit what may differ among healthy members of etcd, such as the TTLs of leases, which have a
+    /// lower limit that depends on a member's settings.
     package private(set) var parts: [String: UInt32] = [:]
     /// The cached hash of the keys at `revision`, and how many snapshots the member had received
     /// when it was computed. Another received snapshot invalidates it.
@@ -27,29 +25,23 @@ package struct ComparisonPoint: Sendable {
     init(at index: LogIndex, _ v3: V3State, _ v2State: V2State) {
         self.index = index
         revision = v3.store.reader.currentRevision
-        var sums: [String: UInt32] = ["leases": 0, "users": 0]
-        func add(_ bytes: Bytes, to part: String) {
-            sums[part] = CRC32C.extend(sums[part] ?? 0, with: bytes)
-        }
         var leases: UInt32 = 0
         v3.backend.scan(Lessor.bucket, from: .empty, to: nil) { id, _ in
             leases = CRC32C.extend(leases, with: id)
             return true
         }
-        sums["leases"] = leases
-        v3.backend.scan(AuthStore.users, from: .empty, to: nil) { name, record in
-            let roles = (try? User(decoding: Bytes(Array(record))))?.roles ?? []
-            add(Bytes(Array(name) + Array("\(roles.sorted())".utf8)), to: "users")
-            return true
-        }
-        v3.backend.scan(AuthStore.roles, from: .empty, to: nil) { _, record in
-            add(Bytes(Array(record)), to: "users")
-            return true
-        }
-        sums["v2 keys"] = v2State.digest?.checksum
-        parts = sums
-        parts[Self.authRevisionPart] = UInt32(truncatingIfNeeded: v3.auth.revision)
+        parts[DataPart.leases.field] = leases
+        parts[DataPart.authentication.field] = v3.auth.isEnabled ? 1 : 0
+        parts[DataPart.users.field] = v3.auth.meaningChecksum
+        parts[DataPart.authRevision.field] = UInt32(truncatingIfNeeded: v3.auth.revision)
+        parts[DataPart.v2Keys.field] = v2State.meaningChecksum
     }
+}
+
+extension DataPart {
+    /// The name of the part in `HashKVResponse.parts`. Members compare only checksums of the same
+    /// name, so another way to compute one needs a new name.
+    package var field: String { self == .users || self == .v2Keys ? "\(rawValue) 2" : rawValue }
 }
 
 /// The most recent comparison points. They cache the hash, so that a member reads its keys only

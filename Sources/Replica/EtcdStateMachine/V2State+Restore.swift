@@ -81,8 +81,17 @@ extension V2State {
     /// in memory now, and the entries after it. If so, the copy in the database is not needed, and
     /// it is safer to ignore it: after a restore by etcd, that copy belongs to another Raft log,
     /// and this may be impossible to detect.
+    ///
+    /// Snapshots of format 3 and earlier have lost the bytes that are not UTF-8. The copy has them,
+    /// and is of this Raft log if the snapshot was saved after etcd has last used the database.
     package func followsFromLog(beside backend: Backend) -> Bool {
         if V2KeysRecords.areOnlyCopy(in: backend) || DatabaseRecords.hasDowngrade(in: backend) {
+            return false
+        }
+        if LineageRecord(in: backend).lastEntryOfEtcd < status.index, image.mayHaveLostBytes,
+            let saved = try? SavedV2Keys.status(in: backend), saved.isCurrent,
+            status.index <= saved.index, saved.index <= DatabaseRecords.appliedIndex(in: backend)
+        {
             return false
         }
         return content.write { content in

@@ -164,6 +164,11 @@ package final class V2State: Sendable {
     /// The same, also for outdated keys.
     package var digestOfAnyCopy: V2KeysEntry.Digest { content.read { $0.digest } }
 
+    /// See `V2Store.meaningChecksum`; `nil` if the keys are outdated.
+    var meaningChecksum: UInt32? {
+        content.read { $0.status.isCurrent ? $0.store.meaningChecksum : nil }
+    }
+
     /// Returns whether a write to `path` would create so many parent directories that its cost is
     /// out of proportion to its size.
     package func hasCostlyParents(_ path: Bytes) -> Bool {

@@ -191,17 +191,14 @@ extension AuthStore {
         try state.write { state throws(AuthError) in
             guard var role = state.roles[Bytes(request.name)] else { throw .roleNotFound }
             // As in etcd, only the first permission with this key is compared. A permission with
-            // the same key and another range end is inserted, and the existing one stays.
+            // the same key and another range end is added, and the existing one stays.
             let first = role.keyPermission.firstIndex { $0.key >= permission.key }
             if let first, role.keyPermission[first].key == permission.key,
                 role.keyPermission[first].rangeEnd == permission.rangeEnd
             {
                 role.keyPermission[first].permType = permission.permType
             } else {
-                let position =
-                    role.keyPermission.firstIndex { $0.key > permission.key }
-                    ?? role.keyPermission.endIndex
-                role.keyPermission.insert(permission, at: position)
+                role.keyPermission.addInOrderOfEtcd(permission)
             }
             AuthStore.set(role, Bytes(request.name), &state, backend)
             incrementRevision(&state, backend)

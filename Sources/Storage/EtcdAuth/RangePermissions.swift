@@ -72,9 +72,7 @@ struct RangePermissions: Sendable {
 
     init(_ roles: [AuthRole]) {
         func ranges(_ kind: Permission.Kind) -> [(key: Bytes, end: Bytes)] {
-            roles.flatMap(\.keyPermission)
-                .filter { $0.permType == kind || $0.permType == .readwrite }
-                .map { ($0.key, $0.rangeEnd) }
+            roles.flatMap(\.keyPermission).filter { $0.allows(kind) }.map { ($0.key, $0.rangeEnd) }
         }
         reading = KeyCoverage(ranges(.read))
         writing = KeyCoverage(ranges(.write))

@@ -15,7 +15,7 @@ extension V2Event {
     ) {
         writeAction(into: &bytes)
         if !(noValueOnSuccess && action.isKnownToItsWriter) {
-            writeNodes(into: &bytes, strippingPrefixLength: strippingPrefixLength)
+            writeNodes(into: &bytes, .init(prefixLength: strippingPrefixLength, isExact: isExact))
         }
         bytes.append("}\n")
     }
@@ -23,7 +23,7 @@ extension V2Event {
     /// Appends the event in the format of a saved history.
     func writeSavedJSON(into bytes: inout [UInt8]) {
         writeAction(into: &bytes)
-        writeNodes(into: &bytes, strippingPrefixLength: 0)
+        writeNodes(into: &bytes, .init(prefixLength: 0, isExact: true))
         if isRefresh { bytes.append(",\"refresh\":true") }
         bytes.append(UInt8(ascii: "}"))
     }
@@ -34,8 +34,7 @@ extension V2Event {
         bytes.append(UInt8(ascii: "\""))
     }
 
-    private func writeNodes(into bytes: inout [UInt8], strippingPrefixLength: Int) {
-        let style = V2NodeView.Style(prefixLength: strippingPrefixLength, isExact: isExact)
+    private func writeNodes(into bytes: inout [UInt8], _ style: V2NodeView.Style) {
         bytes.append(",\"node\":")
         node.writeJSON(into: &bytes, style)
         if let previous {

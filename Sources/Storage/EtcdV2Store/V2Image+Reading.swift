@@ -52,7 +52,7 @@ package struct V2Succession: Sendable {
         var (sharesFile, sharesPath) = (false, false)
         var difference: UInt64?
         let compare = { (node: V2Node) in
-            // A saved store has replaced the bytes that are not UTF-8.
+            // A store that etcd has saved has lost the bytes that are not UTF-8.
             guard node.path.withBuffer({ $0.allSatisfy { $0 < 0x80 } }) else { return }
             let old = earlier.root.parent(of: node.path)?.child(node.name)
             if old != nil { sharesPath = true }

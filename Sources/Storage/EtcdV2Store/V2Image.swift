@@ -23,6 +23,9 @@ package struct V2Image: Sendable {
     /// When the next node expires; `nil` if none has a TTL.
     package var nextExpiration: WallTime? { root.nextExpiration }
 
+    /// Whether a key may have lost bytes that are not UTF-8. This reads all nodes.
+    package var mayHaveLostBytes: Bool { root.hasReplacementCharacter }
+
     /// The time for `V2Store.deleteExpired`, and whether more nodes may be due after that time.
     package typealias Expiry = (time: WallTime, isPartial: Bool)
 
@@ -47,9 +50,9 @@ package struct V2Image: Sendable {
         return root.firstExpired(at: end) == nil ? nil : (end, left <= 0)
     }
 
-    /// Returns a small store in one piece, identical to etcd's unless the history is very large.
+    /// Returns a small store in one piece, as etcd would unless the history is very large.
     package func save() -> [UInt8] {
-        var parts = parts(bytes: .max, isExact: false)
+        var parts = parts(bytes: .max)
         return parts.next() ?? []
     }
 
@@ -57,17 +60,15 @@ package struct V2Image: Sendable {
     ///
     /// - Parameter temporary: the path of that file during the call.
     package func saved(temporary: String, in files: any FileSystem) throws(FileError) -> LongBytes {
-        var parts = parts(bytes: LongBytes.partBytes, isExact: false)
+        var parts = parts(bytes: LongBytes.partBytes)
         return try LongBytes(joining: &parts, temporary: temporary, in: files)
     }
 
-    /// Returns the saved store in parts.
+    /// Returns the saved store in parts. It keeps the bytes that are not UTF-8. etcd replaces them
+    /// when it reads the text, with the same result as when it writes its own.
     ///
-    /// - Parameters:
-    ///   - bytes: a part ends with the first node or event after this size.
-    ///   - isExact: whether keys and values keep the bytes that are not UTF-8. etcd replaces them,
-    ///     so only this module can read the result.
-    package func parts(bytes: Int, isExact: Bool) -> Parts { Parts(self, bytes, isExact) }
+    /// - Parameter bytes: a part ends with the first node or event after this size.
+    package func parts(bytes: Int) -> Parts { Parts(self, bytes) }
 
     /// The parts of a saved store. It releases each node that it has written.
     package struct Parts: Sequence, IteratorProtocol, Sendable {
@@ -79,16 +80,14 @@ package struct V2Image: Sendable {
         }
 
         private let partBytes: Int
-        private let isExact: Bool
         private let capacity: Int
         /// What remains to be written, the next step last.
         private var steps: [Step] = []
         /// Whether the next node or event follows another one in its list.
         private var needsComma = false
 
-        fileprivate init(_ image: V2Image, _ partBytes: Int, _ isExact: Bool) {
+        fileprivate init(_ image: V2Image, _ partBytes: Int) {
             self.partBytes = partBytes
-            self.isExact = isExact
             capacity = Swift.min(partBytes, image.savedBytes) / 8 * 9
             let history = image.history.limited(to: V2Store.savedHistoryBytesMax(of: image.root))
             var end: [UInt8] = []
@@ -140,15 +139,14 @@ package struct V2Image: Sendable {
 
         /// Writes a file, or a directory up to its first child.
         private mutating func write(_ node: V2Node, into bytes: inout [UInt8]) {
-            let invalid: InvalidUTF8 = isExact ? .kept : .replaced
             if needsComma { bytes.append(",") }
             if node.path.count > 1 {
                 bytes.append("\"")
-                bytes.appendEscaped(node.name.bytes, invalid: invalid)
+                bytes.appendEscaped(node.name.bytes, invalid: .kept)
                 bytes.append("\":")
             }
             bytes.append("{\"Path\":\"")
-            bytes.appendEscaped(node.path, invalid: invalid)
+            bytes.appendEscaped(node.path, invalid: .kept)
             bytes.append("\",\"CreatedIndex\":")
             bytes.appendDecimal(node.createdIndex)
             bytes.append(",\"ModifiedIndex\":")
@@ -160,7 +158,7 @@ package struct V2Image: Sendable {
                 bytes.append(V2Image.noTime)
             }
             bytes.append("\",\"Value\":\"")
-            bytes.appendEscaped(node.value, invalid: invalid)
+            bytes.appendEscaped(node.value, invalid: .kept)
             bytes.append(node.isDirectory ? "\",\"Children\":{" : "\",\"Children\":null}")
             needsComma = !node.isDirectory
         }

@@ -23,6 +23,19 @@ struct V2Name: Hashable {
 }
 
 extension Bytes {
+    /// The character U+FFFD, which etcd writes for a byte that is not UTF-8.
+    static let replacement: Bytes = Bytes("\u{FFFD}")
+
+    var hasReplacementCharacter: Bool {
+        var isFound: Bool = false
+        withUnsafeBytes { text in
+            UTF8Text.split(text, isSpecial: { $0 == 0xFFFD }) { _, after in
+                if after == .character(0xFFFD) { isFound = true }
+            }
+        }
+        return isFound
+    }
+
     /// These bytes in storage of their own, so that they do not keep a larger buffer in memory.
     var compacted: Bytes { start == 0 && end == storage.count ? self : Bytes(array) }
 

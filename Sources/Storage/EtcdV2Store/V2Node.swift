@@ -30,6 +30,8 @@ struct V2Node: Sendable {
         var expiration = never
         /// How many of the `count` nodes are files.
         var files: Int32 = 0
+        /// The sum for `V2Store.meaningChecksum`.
+        var meaning: UInt32 = 0
 
         static let never = Int64.max
 
@@ -37,6 +39,7 @@ struct V2Node: Sendable {
             count += other.count
             files += other.files
             checksum &+= other.checksum
+            meaning &+= other.meaning
             bytes += other.bytes
             expiration = min(expiration, other.expiration)
         }
@@ -70,10 +73,17 @@ struct V2Node: Sendable {
         createdIndex = index
         modifiedIndex = index
         nameStart = Int32(path.withBuffer { $0.lastIndex(of: V2Path.slash) ?? 0 } + 1)
+        var isASCII: Bool = true
+        let ofPath: UInt32 = Self.extend(0, with: path, &isASCII)
+        let checksum: UInt32 = Self.extend(ofPath, with: self.value, &isASCII)
+        // The length and the kind tell `/a` with the value `b` from the directory `/ab`.
+        let shape: UInt32 = UInt32(truncatingIfNeeded: 2 * path.count + (value == nil ? 1 : 0))
+        let text: UInt32? = isASCII ? checksum : Self.checksumOfText(path, self.value)
         totals = Totals(
-            count: 1, checksum: Self.extend(Self.extend(0, with: path), with: self.value),
+            count: 1, checksum: checksum,
             bytes: V2Store.nodeBytes + path.escapedCount + name.bytes.escapedCount
-                + self.value.escapedCount, files: value == nil ? 0 : 1)
+                + self.value.escapedCount, files: value == nil ? 0 : 1,
+            meaning: text.map { $0 ^ (shape &* 0x9E37_79B1) } ?? 0)
     }
 
     private init(group items: [V2Node]) {
@@ -87,14 +97,43 @@ struct V2Node: Sendable {
         for item in items { totals.add(item.totals) }
     }
 
-    /// Extends a checksum by the ASCII bytes of `text`. etcd's snapshots replace bytes that are not
-    /// UTF-8, so the other bytes may differ among healthy members.
-    private static func extend(_ checksum: UInt32, with text: Bytes) -> UInt32 {
+    /// Returns the checksum of a path and a value as a snapshot of etcd has them, which replaces
+    /// each byte that is not UTF-8 by U+FFFD. Returns `nil` if that may rename the node: a later
+    /// request then finds it on some healthy members, and not on others.
+    private static func checksumOfText(_ path: Bytes, _ value: Bytes) -> UInt32? {
+        guard path.isUTF8, !path.hasReplacementCharacter else { return nil }
+        var checksum: UInt32 = CRC32C.checksum(path)
+        value.withUnsafeBytes { value in
+            UTF8Text.split(value, isSpecial: { _ in false }) { run, invalid in
+                checksum = CRC32C.extend(checksum, with: run)
+                if invalid != nil { checksum = CRC32C.extend(checksum, with: Bytes.replacement) }
+            }
+        }
+        return checksum
+    }
+
+    /// Whether a path or a value at or below this node has the character U+FFFD.
+    var hasReplacementCharacter: Bool {
+        var rest: [V2Node] = [self]
+        while let node = rest.popLast() {
+            if node.path.hasReplacementCharacter || node.value.hasReplacementCharacter {
+                return true
+            }
+            rest += node.items
+        }
+        return false
+    }
+
+    /// Extends a checksum by the ASCII bytes of `text`, and clears `isASCII` if it has others.
+    private static func extend(_ checksum: UInt32, with text: Bytes, _ isASCII: inout Bool)
+        -> UInt32
+    {
         text.withUnsafeBytes { text in
             let end = UTF8Text.endOfASCII(in: text)
             let start = CRC32C.extend(
                 checksum, with: UnsafeRawBufferPointer(rebasing: text[..<end]))
             if end == text.count { return start }
+            isASCII = false
             return withUnsafeTemporaryAllocation(of: UInt8.self, capacity: text.count - end) {
                 kept in
                 var (position, count) = (end, 0)
@@ -239,6 +278,7 @@ struct V2Node: Sendable {
         totals.count -= before.count
         totals.files -= before.files
         totals.checksum &-= before.checksum
+        totals.meaning &-= before.meaning
         totals.bytes -= before.bytes
         totals.add(after)
         if wasEarliest, after.expiration > before.expiration { findEarliestExpiration() }

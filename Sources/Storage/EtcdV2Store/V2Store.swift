@@ -101,9 +101,15 @@ package final class V2Store {
     package var nextExpiration: WallTime? { root.nextExpiration }
 
     /// The sum of the checksums of the paths and values of the clients' keys (`/1`) and users
-    /// (`/2`). Members compare it, so its computation must never change.
+    /// (`/2`). Raft entries contain it, so its computation must never change.
     package var checksum: UInt32 {
         ["1", "2"].reduce(0) { $0 &+ (root.child(V2Name(Bytes($1)))?.totals.checksum ?? 0) }
+    }
+
+    /// A checksum of the same nodes, for the comparison between members. It covers all that
+    /// survives a snapshot of etcd, and nothing else.
+    package var meaningChecksum: UInt32 {
+        ["1", "2"].reduce(0) { $0 &+ (root.child(V2Name(Bytes($1)))?.totals.meaning ?? 0) }
     }
 
     /// Returns the node at `path` as it is now.

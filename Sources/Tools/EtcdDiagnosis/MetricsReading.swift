@@ -1,5 +1,6 @@
 //  The samples of a member's `/metrics` page.
 
+import EtcdMembership
 import EtcdProto
 import EtcdReplica
 import Raft
@@ -42,8 +43,8 @@ struct MetricsReading: Sendable {
     private(set) var peersWithoutStream: Set<UInt64> = []
     /// The peers whose data has another lineage, each with a summary of its keys and revision.
     private(set) var otherLineages: [(member: String, dataSummary: String)] = []
-    /// The members whose keys differed from the majority's in the last periodic comparison.
-    private(set) var differingMembers: [UInt64] = []
+    /// The members that differed from the majority in the last comparison of each part.
+    private(set) var differingMembers: [DataPart: [UInt64]] = [:]
     /// The peers that may have applied a kind of entry differently, and could not be compared.
     private(set) var unverifiedEntries: [(member: UInt64, entry: String)] = []
     /// The cluster ID of each member of another cluster that keeps connecting, in hexadecimal.
@@ -99,8 +100,10 @@ struct MetricsReading: Sendable {
             if let kind = label("kind") { storedMemory[kind] = max(0, Int(value)) }
         case "etcd_swift_memory_alarm":
             if let member = id("server_id") { membersWithoutMemory.insert(member) }
-        case "etcd_swift_hash_mismatch":
-            if let member = id("member_id"), value > 0 { differingMembers.append(member) }
+        case "etcd_swift_part_mismatch":
+            if let member = id("member_id"), let part = DataPart(rawValue: label("part") ?? "") {
+                differingMembers[part, default: []].append(member)
+            }
         case "etcd_swift_unverified_entry":
             if let peer = id("member_id") { unverifiedEntries.append((peer, label("entry") ?? "")) }
         case "etcd_swift_foreign_peer":

@@ -184,7 +184,7 @@ extension SnapshotSave {
         ToolOutput.log("info", "saved", ["path": path])
         ToolOutput.write("Snapshot saved at \(path)\n")
         if !version.isEmpty { ToolOutput.write("Server version \(version)\n") }
-        await warnIfOutvoted(settings.with(endpoints: [endpoint]))
+        await warnIfDataDiffers(settings.with(endpoints: [endpoint]))
         guard let v2Keys else { return 0 }
         let v2Path = v2KeysPath(of: path)
         do throws(ToolError) {
@@ -237,7 +237,7 @@ extension SnapshotSave {
         }
     }
 
-    private static func warnIfOutvoted(_ settings: ClientSettings) async {
+    private static func warnIfDataDiffers(_ settings: ClientSettings) async {
         var settings = settings
         settings.outageTimeout = .zero
         let errors = (try? await status(settings))?.errors ?? []

@@ -1,5 +1,6 @@
 //  A member that can lose its leader.
 
+import EtcdReplica
 import RuntimeCore
 import Synchronization
 
@@ -10,8 +11,9 @@ final class ChangingMemberStatus: MemberStatusSource {
 
     var knowsLeader: Bool { leader.load(ordering: .sequentiallyConsistent) }
     var isLearner: Bool { false }
-    var isOutvoted: Bool { false }
     var electionMilliseconds: UInt64 { 1_000 }
     var serverVersion: SemanticVersion { .etcd37 }
     var permissionGate: PermissionGate? { nil }
+
+    func may(_ duty: Duty) -> Bool { true }
 }

@@ -1,6 +1,7 @@
 //  A gRPC client on an embedded channel: sends frames, and returns the responses as text.
 
 import EtcdProto
+import EtcdReplica
 import EtcdRequestDispatch
 import HTTPTestSupport
 import NIOCore
@@ -16,11 +17,13 @@ import RuntimeCore
 struct TestMemberStatus: MemberStatusSource {
     var knowsLeader = true
     var isLearner = false
-    var isOutvoted = false
+    var refused: Set<Duty> = []
     var electionMilliseconds: UInt64 = 1_000
     var serverVersion = SemanticVersion.etcd37
 
     var permissionGate: PermissionGate? { nil }
+
+    func may(_ duty: Duty) -> Bool { !refused.contains(duty) }
 }
 
 struct CallsOnly: HTTPHandler {

@@ -85,7 +85,7 @@ struct KeptDatabaseTests {
     @Test("an outvoted member keeps its database, but not the copy that has replaced it")
     func outvoted() throws {
         try write("a=1", index: 9, on: disk)
-        try RepairFiles(directory, in: disk).update { $0.isOutvoted = true }
+        try RepairFiles(directory, in: disk).update { $0.refusedParts = [.keys] }
         for index: LogIndex in [20, 30] {
             try receive("a=1 b=1", index: index)
             try start(index: index)

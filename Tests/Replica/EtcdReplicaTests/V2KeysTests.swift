@@ -19,6 +19,39 @@ import Testing
 struct V2KeysTests {
     private let put = V2Request(method: .put, path: Bytes("/1/a"), value: Bytes("v"))
 
+    @Test(
+        "below version 3.6, a restart from a snapshot keeps the bytes that are not UTF-8",
+        arguments: [false, true])
+    func exactBytes(isOfFormat3: Bool) throws {
+        let (path, value) = (Bytes(Array("/1/m".utf8) + [0xFC]), Bytes([0xD6, 0xD0, 0x41]))
+        var member = V2Member()
+        member.apply(.clusterVersionSet("3.4.0"))
+        member.role.snapshots.schedule.force()
+        let outputs = member.apply([.v2(V2Request(method: .put, path: path, value: value), at: 2)])
+        var snapshots: [Snapshot] = []
+        for case .log(.saveSnapshot(let snapshot)) in outputs { snapshots.append(snapshot) }
+        var snapshot = try #require(snapshots.first)
+        if isOfFormat3 {
+            let text = UTF8Text.repaired(Bytes(member.state.image.save()))
+            snapshot = Snapshot(metadata: snapshot.metadata, data: Bytes(text))
+        }
+        member.send(.stop)
+        // Without the database, only the snapshot can have the bytes.
+        let disk = isOfFormat3 ? member.fixture.disk : SimulatedDisk()
+        var next = V2Member(on: disk, snapshot: snapshot)
+        next.apply([.v2(put, at: 3)])
+        #expect(next.state.peek(path) == value && next.value("a") == "v")
+    }
+
+    @Test("all bytes are kept only if every peer is known to run etcd-swift, or from 3.6 on")
+    func keepsAllBytes() {
+        #expect(ReplicaFixture().handler.v2.keepsAllBytes)
+        let fixture = ReplicaFixture(members: Member.voters(3))
+        #expect(!fixture.handler.v2.keepsAllBytes)
+        fixture.replica.members.update { $0.version = "3.6.0" }
+        #expect(fixture.handler.v2.keepsAllBytes)
+    }
+
     // MARK: forms
 
     @Test(
@@ -249,7 +282,7 @@ struct V2KeysTests {
         leader.apply(.version37, .put("a", "1"), .suspend)
         var other = V2Member()
         other.apply(.version37, .put("b", "2"), .suspend)
-        let parts = leader.state.image.parts(bytes: 100, isExact: true)
+        let parts = leader.state.image.parts(bytes: 100)
         let store = Bytes(parts.flatMap { Gzip.compressed(Bytes($0)) })
         let change = V2KeysEntry.content(store: store, term: 2, digest: leader.state.digest)
         let content = Entry.v3(.v2Keys(change), at: 1).data

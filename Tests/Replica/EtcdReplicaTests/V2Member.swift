@@ -28,9 +28,14 @@ struct V2Member {
         return text[..<(text.firstRange(of: ",\"Stats\":")?.lowerBound ?? text.endIndex)]
     }
 
-    init(on disk: SimulatedDisk = SimulatedDisk(), settings: V3State.Settings = V3State.Settings())
-    {
-        fixture = ReplicaFixture(disk: disk, settings: settings)
+    init(
+        on disk: SimulatedDisk = SimulatedDisk(), settings: V3State.Settings = V3State.Settings(),
+        members: [Member] = [Member(id: 1, peerURLs: ["http://a:1"], name: "a")],
+        snapshot: Snapshot? = nil
+    ) {
+        fixture = ReplicaFixture(
+            members: members, disk: disk, settings: settings, snapshot: snapshot?.metadata)
+        if let snapshot { _ = fixture.replica.v2State.restore(snapshot) }
         let membership = fixture.replica.members.snapshot
         fixture.replica.v2State.change { ClusterRecords.match(membership, in: $0) }
         role = fixture.replica.makeApplyRole(v3: fixture.v3)

@@ -24,6 +24,17 @@ struct SimulationTests {
         #expect(first.digest == second.digest)
     }
 
+    @Test(
+        "a new cluster waits for lost data and for authentication",
+        arguments: [3, 8, 13] as [UInt64])
+    func lastChecks(seed: UInt64) {
+        let (first, second) = (
+            OperatorSimulation.run(seed: seed), OperatorSimulation.run(seed: seed)
+        )
+        #expect(first.violation == nil && first.steps > 0)
+        #expect(first.digest == second.digest)
+    }
+
     @Test("a run with unequal memory violates no guarantee, and can be repeated")
     func memorySeed() {
         let (first, second) = (MemorySimulation.run(seed: 1), MemorySimulation.run(seed: 1))

@@ -134,7 +134,7 @@ struct StartTableTests {
         }
         let situations = rows(under: "### Resolve the situations in this order")
         let names = rows(under: "### Startups that need no operator") + situations
-        // The simulated operator has no backup store. `LossCheckTests` runs that situation.
+        // That situation needs a backup store, which only the runs of `LastChecks` have.
         let simulated = Situation.allCases.filter { $0 != .lostData }
         #expect(Set(names) == Set(Row.all.map(\.name) + [Situation.lostData.rawValue]))
         let sections = lines.filter { $0.hasPrefix("### `") }

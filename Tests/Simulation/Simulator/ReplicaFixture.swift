@@ -50,7 +50,8 @@ package struct ReplicaFixture {
         connectivity: SimulatedConnectivity = SimulatedConnectivity(),
         disk: SimulatedDisk = SimulatedDisk(), snapshotCount: UInt64 = 100_000,
         settings: V3State.Settings = V3State.Settings(), servesV2: Bool = true,
-        archive: ArchiveBuffer? = nil, snapshotDirectory: String = ""
+        archive: ArchiveBuffer? = nil, snapshotDirectory: String = "",
+        snapshot: SnapshotMetadata? = nil
     ) {
         self.disk = disk
         v3 = emptyV3State(on: disk, settings: settings)
@@ -63,8 +64,9 @@ package struct ReplicaFixture {
         configuration.snapshotDirectory = snapshotDirectory
         replica = Replica(
             configuration: configuration, localID: 1, clusterID: 7,
-            snapshot: SnapshotMetadata(
-                confState: ConfState(voters: members.map(\.id)), index: 0, term: 0),
+            snapshot: snapshot
+                ?? SnapshotMetadata(
+                    confState: ConfState(voters: members.map(\.id)), index: 0, term: 0),
             v2State: V2State(), v3: v3.views, cluster: Cluster(members: members),
             clock: ManualClock(), logger: .silent)
         handler = RequestHandler(

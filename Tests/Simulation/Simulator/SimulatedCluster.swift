@@ -53,6 +53,8 @@ final class SimulatedCluster {
     let clusterID: UInt64
     /// The checks of a run in which an operator makes mistakes; `nil` in other runs.
     var operatorChecks: OperatorChecks?
+    /// The store and the credentials of a run in which members wait before they serve.
+    var lastChecks: LastChecks?
     /// An operator cancels every downgrade.
     var cancelsDowngrades = false
     /// When a member last wrote v2 requests in the form that etcd from 3.6 on cannot read.
@@ -367,8 +369,7 @@ final class SimulatedCluster {
     ) throws {
         switch event {
         case .published:
-            process.isPublished = true
-            acceptClients(on: member)
+            if !exchange(&process.isPublished, with: true) { try acceptClients(on: member) }
         case .termStarted:
             try process.procedures.versionMonitor?.run(.termStarted)
             try process.procedures.leaseInheritance?.run(.termStarted)

@@ -294,7 +294,7 @@ final class SimulatedMember {
         var configuration = ReplicaConfiguration(
             name: name, clientURLs: [clientURL])
         configuration.refusesSnapshots = start?.local.disk.record.conflict != nil
-        configuration.wasOutvoted = start?.local.disk.record.isOutvoted == true && comparesKeys
+        if comparesKeys { configuration.refusedParts = start?.local.disk.record.refusedParts ?? [] }
         configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries
@@ -414,6 +414,7 @@ final class SimulatedMember {
             commitMilliseconds: plan.kv.commitMilliseconds,
             commitOperations: plan.kv.commitOperations,
             freeBytesMax: plan.kv.shrinks ? 0 : Limits.databaseFreeBytesMax, memory: memory)
+        settings.bcryptCost = 4
         settings.storedBytesMax = storedBytesMax
         settings.indexSaveMilliseconds = plan.kv.indexSaveMilliseconds
         settings.indexChangesMin = plan.kv.indexChangesMin

@@ -62,7 +62,7 @@ package struct Simulation {
         seed: UInt64, mutation: Mutation? = nil, bug: FoundBug? = nil, corrupts: Bool = false,
         isVerbose: Bool = false
     ) -> SimulationOutcome {
-        if mutation == .reusesLastOffer || mutation == .offersOneID {
+        if mutation?.isOfOperator == true {
             return OperatorSimulation.run(seed: seed, mutation: mutation, isVerbose: isVerbose)
         }
         if mutation == .hidesRoom || mutation == .inventsRoom {

@@ -89,6 +89,13 @@ package enum Mutation: String, Sendable, CaseIterable {
     case hidesRoom
     /// Members report unlimited room for stored data, so a full quorum raises no alarm.
     case inventsRoom
+    /// A listing of the backup store that fails looks as if the backups were deleted.
+    case failedListingEndsWait
+    /// One member serves without waiting for authentication.
+    case skipsAuthSetup
+
+    var isOfOperator: Bool { self == .reusesLastOffer || self == .offersOneID || isOfLastChecks }
+    var isOfLastChecks: Bool { self == .failedListingEndsWait || self == .skipsAuthSetup }
 }
 
 /// The v3 part of a run. Most options are disabled in most runs.

@@ -10,7 +10,7 @@ import Testing
 @testable import EtcdAuth
 
 /// An auth store over its own database.
-private final class Fixture {
+final class AuthFixture {
     let backend: Backend
     let auth = AuthStore(bcryptCost: 4)
     private let directory = TemporaryDirectory()
@@ -55,7 +55,7 @@ private final class Fixture {
 struct AuthStoreTests {
     @Test("a snapshot revokes the passwords that it changes, and no others")
     func passwordsAfterSnapshot() throws {
-        let (leader, follower) = (try Fixture(), try Fixture())
+        let (leader, follower) = (try AuthFixture(), try AuthFixture())
         let hash = "YQ=="
         for name in ["kept", "changed", "deleted"] {
             let request = AuthUserAddRequest(name: name, hashedPassword: hash)
@@ -74,7 +74,7 @@ struct AuthStoreTests {
 
     @Test("starts at revision 1 and disabled, and then permits everything")
     func beginning() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         #expect(fixture.auth.revision == 1)
         #expect(!fixture.auth.isEnabled)
         #expect(fixture.decision(.write, "a") == nil)
@@ -83,7 +83,7 @@ struct AuthStoreTests {
 
     @Test("can be enabled only with a user root that has the role root")
     func enabling() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         #expect(throws: AuthError.rootUserNotExist) { try fixture.auth.enable(in: fixture.backend) }
         try fixture.auth.addUser(
             AuthUserAddRequest(name: "root", options: UserAddOptions(noPassword: true)),
@@ -93,7 +93,7 @@ struct AuthStoreTests {
 
     @Test("increments its revision for every change, but not for a repeated role grant")
     func revisions() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         let before = fixture.auth.revision
         try fixture.auth.grantRole(
@@ -111,7 +111,7 @@ struct AuthStoreTests {
             ("b", "b", true), ("e", "a", false),
         ])
     func coverage(key: String, end: String, isAllowed: Bool) throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         try fixture.grant(.read, "a", "c")
         try fixture.grant(.readwrite, "c", "d")
@@ -122,7 +122,7 @@ struct AuthStoreTests {
 
     @Test("rejects requests that were checked at an older revision, and unauthenticated ones")
     func oldRevisions() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         try fixture.grant(.read, "a", "")
         let old = AuthInfo(username: "u", revision: fixture.auth.revision - 1)
@@ -135,7 +135,7 @@ struct AuthStoreTests {
 
     @Test("protects root while it is enabled")
     func root() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         let backend = fixture.backend
         #expect(throws: AuthError.invalidManagement) {
@@ -154,7 +154,7 @@ struct AuthStoreTests {
 
     @Test("checks passwords with bcrypt hashes, and invalidates the token of a deleted user")
     func authentication() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         let hash = try #require(fixture.auth.hash("secret"))
         #expect(hash.text.hasPrefix("$2a$04$"))
@@ -194,7 +194,7 @@ struct AuthStoreTests {
 
     @Test("valid tokens do not slow down authentication", .timeLimit(.minutes(1)))
     func manyTokens() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.auth.addUser(
             AuthUserAddRequest(name: "p", password: "secret"), in: fixture.backend)
         try fixture.enable()
@@ -209,7 +209,7 @@ struct AuthStoreTests {
 
     @Test("readers on many threads see a revocation as soon as it is applied")
     func concurrentRevocation() async throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.auth.addUser(
             AuthUserAddRequest(name: "p", hashedPassword: "YQ=="), in: fixture.backend)
         try fixture.enable()
@@ -271,7 +271,7 @@ struct AuthStoreTests {
 
     @Test("names that differ only in their Unicode form are different users")
     func normalization() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         let composed = "\u{E9}"
         let decomposed = "e\u{301}"
         try fixture.auth.addUser(
@@ -289,7 +289,7 @@ struct AuthStoreTests {
 
     @Test("rejects only names that its database cannot store")
     func longNames() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         let longest = String(repeating: "n", count: Backend.keyBytesMax)
         try fixture.auth.addRole(longest, in: fixture.backend)
         #expect(throws: AuthError.nameTooLong) {
@@ -303,7 +303,7 @@ struct AuthStoreTests {
 
     @Test("keeps empty and inverted ranges of old members, which permit at most one key")
     func oddRanges() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         let odd = [("", "\0"), ("z", "a")].map {
             Permission(permType: .readwrite, key: Bytes($0.0), rangeEnd: Bytes($0.1))
@@ -367,7 +367,7 @@ struct AuthStoreTests {
 
     @Test("is recovered from the database without changes")
     func recovery() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         try fixture.grant(.write, "k", "")
         let again = AuthStore()
@@ -383,7 +383,7 @@ struct AuthStoreTests {
 
     @Test("rows that cannot be read are an error")
     func unreadable() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         var role: [UInt8] = [0x0A, 1, 0xE9]
         fixture.backend.put(AuthStore.roles, key: Bytes([0xE9]), value: Bytes(role))
@@ -404,7 +404,7 @@ struct AuthStoreTests {
             ("a", "A", false),
         ])
     func emptyPermissions(_ key: String, _ end: String, _ isValid: Bool) throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         let revision = fixture.auth.revision
         if isValid { return try fixture.grant(.read, key, end) }
@@ -414,7 +414,7 @@ struct AuthStoreTests {
 
     @Test("deleting a role revokes it from all users, and unknown names have their own errors")
     func deletions() throws {
-        let fixture = try Fixture()
+        let fixture = try AuthFixture()
         try fixture.enable()
         let backend = fixture.backend
         try fixture.auth.deleteRole("r", in: backend)

@@ -9,7 +9,7 @@ import Testing
 @Suite("Tree", .oneAtATime)
 struct TreeTests {
     private func text(_ image: V2Image, partBytes: Int = 100) -> [UInt8] {
-        Array(image.parts(bytes: partBytes, isExact: true).joined())
+        Array(image.parts(bytes: partBytes).joined())
     }
 
     @Test("a directory that grows and shrinks keeps its order and its totals", arguments: 1...4)
@@ -53,6 +53,47 @@ struct TreeTests {
         var events = store.history.slots.compactMap(\.self)[...]
         events = events.suffix(store.history.count)
         #expect(store.history.bytes == events.reduce(0) { $0 + $1.savedBytes })
+    }
+
+    @Test("the compared checksum survives a snapshot of etcd, and a repeated request after it")
+    func meaningAfterEtcd() throws {
+        var random = RandomSource(seed: 5)
+        let store = V2Store()
+        let pairs = (0..<100).map { number in
+            let name = random.mixedText().array.filter { $0 != UInt8(ascii: "/") }.prefix(
+                number % 8)
+            return (Bytes(Array("/1/k\(number % 40)".utf8) + name), random.mixedText())
+        }
+        func write(to store: V2Store) throws {
+            for (path, value) in pairs {
+                _ = try store.set(
+                    path, isDirectory: false, value: value, expiration: nil, refresh: false,
+                    now: time(0))
+            }
+        }
+        try write(to: store)
+        let (exact, lossy) = (V2Store(), V2Store())
+        try exact.recover(Bytes(store.save()))
+        #expect(exact.save() == store.save() && !Bytes(store.save()).isUTF8)
+        try lossy.recover(Bytes(UTF8Text.repaired(Bytes(store.save()))))
+        #expect(lossy.meaningChecksum == store.meaningChecksum && lossy.image.mayHaveLostBytes)
+        try write(to: lossy)
+        #expect(lossy.meaningChecksum == store.meaningChecksum && lossy.nodeCount > store.nodeCount)
+    }
+
+    @Test("the compared checksum differs if a client sees a difference")
+    func meaningDiffers() throws {
+        let nodes: [(String, String?)] = [
+            ("/a", "北京"), ("/a", "上海"), ("/北京", "a"), ("/上海", "a"), ("/a", "b"), ("/ab", ""),
+            ("/ab", nil),
+        ]
+        let sums = try nodes.map { key, value in
+            let store = V2Store()
+            try store.put(key, value ?? "", dir: value == nil)
+            #expect(!store.image.mayHaveLostBytes)
+            return store.meaningChecksum
+        }
+        #expect(Set(sums).count == nodes.count)
     }
 
     @Test("the checksum is the sum that earlier versions compute node by node")

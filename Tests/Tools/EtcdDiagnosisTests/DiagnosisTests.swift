@@ -112,13 +112,8 @@ private let faults: [Fault] = [
         $0.members[2].metrics = nil
         $0.members[2].hash?.hash = 9
     },
-    Fault("contents-differ", .problem, "etcd_swift_hash_mismatch is 1 for c") {
-        $0.setMetrics(
-            0,
-            """
-            etcd_swift_hash_mismatch{member="a",member_id="1"} 0
-            etcd_swift_hash_mismatch{member="c",member_id="3"} 1
-            """)
+    Fault("contents-differ", .problem, "etcd_swift_part_mismatch is 1 for c") {
+        $0.setMetrics(0, #"etcd_swift_part_mismatch{member_id="3",part="v2 keys"} 1"#)
     },
     Fault("older-permission-checks", .warning, "c runs etcd 3.5.16") {
         $0.setMetrics(0, "etcd_swift_auth_enabled 1")

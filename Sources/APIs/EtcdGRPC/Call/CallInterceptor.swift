@@ -3,6 +3,7 @@
 
 import EtcdNet
 import EtcdProto
+import EtcdReplica
 import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
@@ -98,22 +99,26 @@ extension IncomingCall {
         return GRPCStatus(error, of: interceptor.memberStatus.serverVersion)
     }
 
-    /// Throws if the call needs the keys of a member that is outvoted. Serializable reads pass,
+    /// Throws if the call needs data that this member does not serve. Serializable reads pass,
     /// because `KVRequests` serves those of an administrator. So the health check with which our
     /// client probes its endpoints fails, and the client sends such reads to other members.
     ///
     /// - Parameter request: `nil` for a stream of requests.
     func checkData(for request: @autoclosure () -> (any ProtobufMessage)?) throws(GRPCStatus) {
-        guard interceptor.memberStatus.isOutvoted else { return }
-        switch request() {
-        case is HealthCheckRequest where metadata.requiresLeader: throw GRPCStatus(.outvoted)
-        case _ where !endpoint.method.servesKeys: break
-        case let range as RangeRequest where range.serializable: break
-        case let txn as TxnRequest
-        where RequestChecks.isReadOnly(txn) && RequestChecks.isSerializable(txn):
-            break
-        default: throw GRPCStatus(.outvoted)
-        }
+        let status = interceptor.memberStatus
+        // A member that serves leases also serves keys.
+        if status.may(.serveLeases) { return }
+        let duty: Duty? =
+            switch request() {
+            case is HealthCheckRequest where metadata.requiresLeader: .serveKeys
+            case let range as RangeRequest where range.serializable: nil
+            case let txn as TxnRequest
+            where RequestChecks.isReadOnly(txn) && RequestChecks.isSerializable(txn): nil
+            case let txn as TxnRequest where TxnTraits(txn).hasPutWithLease: .serveLeases
+            case let put as PutRequest where put.lease != 0: .serveLeases
+            default: endpoint.method.duty
+            }
+        if let duty, !status.may(duty) { throw GRPCStatus(.dataDiffers) }
     }
 
     /// Runs all checks before a call with these keys.

@@ -50,7 +50,7 @@ extension GRPCStatus {
             .unknown
         case .stopped, .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost,
             .timeoutWaitingForApply, .leaderChanged, .noLeader, .unhealthyCluster, .corrupted,
-            .outvoted:
+            .dataDiffers:
             .unavailable
         case .requestTooLarge, .keyNotProvided, .keyNotFound, .valueProvided, .leaseProvided,
             .tooManyOperations, .duplicateKey, .invalidSortOption, .invalidClientAPIVersion,

@@ -5,7 +5,7 @@
 import EtcdAuth
 import EtcdMembership
 import EtcdNet
-import EtcdReplica
+package import EtcdReplica
 import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
@@ -16,24 +16,25 @@ package import RuntimeCore
 package protocol MemberStatusSource: Sendable {
     var knowsLeader: Bool { get }
     var isLearner: Bool { get }
-    /// Whether a majority contradicts the member's data.
-    var isOutvoted: Bool { get }
     var electionMilliseconds: UInt64 { get }
     /// The release of etcd that the member emulates.
     var serverVersion: SemanticVersion { get }
     /// The check of permissions; `nil` while both authentications are disabled.
     var permissionGate: PermissionGate? { get }
+
+    func may(_ duty: Duty) -> Bool
 }
 
 extension RequestHandler: MemberStatusSource {
     package var knowsLeader: Bool { status.leader != .none }
     package var isLearner: Bool { members.isLocalLearner }
-    package var isOutvoted: Bool { status.isOutvoted }
     package var electionMilliseconds: UInt64 { settings.electionMilliseconds }
     package var serverVersion: SemanticVersion { settings.serverVersion }
     package var permissionGate: PermissionGate? {
         v3.auth.isEnabled || access.hasV2Users ? PermissionGate(handler: self) : nil
     }
+
+    package func may(_ duty: Duty) -> Bool { status.may(duty) }
 }
 
 /// A call that can be ended from outside its service.

@@ -3,6 +3,7 @@
 
 import EtcdNet
 package import EtcdProto
+import EtcdReplica
 import EtcdRequestDispatch
 import EtcdUsage
 import NIOCore
@@ -40,9 +41,9 @@ package struct MethodDescriptor: Sendable {
     package var isForLearners = false
     /// Whether it may change data.
     let isWrite: Bool
-    /// Whether its responses depend on the member's keys or leases. A keep-alive does not, because
-    /// the leader answers it.
-    let servesKeys: Bool
+    /// The duty that it belongs to; `nil` if its responses depend on neither keys nor leases. A
+    /// keep-alive has none, because the leader answers it.
+    let duty: Duty?
     let entry: Entry
 
     var isStreaming: Bool { kind != .unary }
@@ -56,7 +57,7 @@ package struct MethodDescriptor: Sendable {
         self.kind = kind
         self.gatewayPaths = gatewayPaths.compactMap(\.self)
         isWrite = !MethodDescriptor.reads.contains(name)
-        servesKeys = MethodDescriptor.keyServices.contains(service) && name != "LeaseKeepAlive"
+        duty = name == "LeaseKeepAlive" ? nil : MethodDescriptor.duties[service]
         self.entry = entry
     }
 
@@ -150,9 +151,10 @@ package struct MethodDescriptor: Sendable {
 }
 
 extension MethodDescriptor {
-    private static let keyServices: Set<String> = [
-        "etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock",
-        "v3electionpb.Election",
+    private static let duties: [String: Duty] = [
+        "etcdserverpb.KV": .serveKeys, "etcdserverpb.Watch": .serveKeys,
+        "etcdserverpb.Lease": .serveLeases, "v3lockpb.Lock": .serveLeases,
+        "v3electionpb.Election": .serveLeases,
     ]
 
     /// The names of the methods that change nothing.

@@ -143,7 +143,7 @@ struct HealthHandler: Sendable {
     /// respond, unless it is idle. Reads may succeed while the apply role hangs, but watches and
     /// the expiry of leases do not. Passes `nil` to `finish` for success.
     private func passBarrier(_ exchange: Exchange, _ finish: @escaping (ServerError?) -> Void) {
-        if handler.status.isOutvoted { return finish(.outvoted) }
+        guard handler.status.may(.serveKeys) else { return finish(.dataDiffers) }
         awaitBarrier(exchange, handler.reads.linearizableBarrier) { failure in
             if failure != nil || handler.reads.isApplyIdle { return finish(failure) }
             self.awaitBarrier(exchange, { handler.reads.awaitApplied(0, address: $0) }, finish)

@@ -45,13 +45,16 @@ final class V2KeysHandler: Sendable {
     func serve(_ exchange: Exchange, key: Bytes, form: Bytes) {
         guard exchange.allows(V2KeysHandler.methods) else { return }
         var exchange = exchange
-        if handler.status.isOutvoted {
+        guard handler.status.may(.serveV2) else {
             exchange.client.fields.append((HTTPHeaders.refusedField, "1"))
-            return responses.respond(exchange.client, failure: .outvoted)
+            return responses.respond(exchange.client, failure: .dataDiffers)
         }
         if exchange.wantsExactBytes {
             // A cache would give such a response to other clients that read the same URL.
-            exchange.client.fields += [(Exchange.exactHeader, "1"), ("Cache-Control", "no-store")]
+            exchange.client.fields += [
+                (Exchange.exactHeader, handler.v2.keepsAllBytes ? "1" : "reads"),
+                ("Cache-Control", "no-store"),
+            ]
         }
         let request: V2KeysRequest
         do throws(V2Error) {
@@ -258,6 +261,7 @@ final class V2KeysHandler: Sendable {
 }
 
 extension Exchange {
+    /// In a response, its value is `1` if the cluster also keeps such bytes when they are written.
     fileprivate static let exactHeader = "X-Etcd-Swift-Exact"
     /// Asks for the hidden nodes in a recursive list, as `ctl export` does.
     fileprivate static let hiddenHeader = "X-Etcd-Swift-Hidden"

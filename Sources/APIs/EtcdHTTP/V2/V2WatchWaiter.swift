@@ -2,6 +2,7 @@
 
 import EtcdHTTPServer
 import EtcdProto
+import EtcdReplica
 import EtcdRequestDispatch
 import EtcdStateMachine
 import EtcdUsage
@@ -154,6 +155,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse, WatchingClient {
     }
 
     func memberStalls() { memberStops() }
+    func memberRefuses(_ duty: Duty) { if duty == .serveV2 { memberStops() } }
 
     func usersChanged() { if !isPermitted() { interrupt() } }
 

@@ -54,7 +54,7 @@ package enum FeatureGate: String, Sendable, CaseIterable {
         switch self {
         case .allAlpha: "Set all alpha gates that are not set explicitly."
         case .allBeta: "Set all beta gates that are not set explicitly."
-        case .compactHashCheck: "Compare compacted data with other members."
+        case .compactHashCheck: "Compare the members after each compaction."
         case .fastLeaseKeepAlive: "Handle keep-alives without waiting for entries to be applied."
         case .initialCorruptCheck: "Compare data with the other members before serving clients."
         case .leaseCheckpoint: "Keep the remaining time of leases when the leader changes."

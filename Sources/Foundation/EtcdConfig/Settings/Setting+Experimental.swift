@@ -14,8 +14,7 @@ extension Setting {
                 + "majority. 0 turns them off."),
         Setting(
             "compact-hash-check-time", .duration, "1m", .experimental,
-            "Time between comparisons of the members' compacted data, with the gate "
-                + "CompactHashCheck.",
+            "Time between checks for a compaction, which CompactHashCheck follows by a comparison.",
             aliases: ["experimental-compact-hash-check-time"]),
         Setting(
             "compaction-batch-limit", .int, "0", .experimental,

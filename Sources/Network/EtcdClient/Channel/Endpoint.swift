@@ -15,7 +15,7 @@ final class Endpoint {
         case unknown
         case ready
         case leaderless
-        /// The member is a learner, or is outvoted.
+        /// The member is a learner, or its data differs from the majority.
         case refusing
         /// There is no connection, or the member has stopped responding.
         case unreachable

@@ -59,7 +59,7 @@ extension MemberBackups {
         ArchiveProcedure(
             archive, random: RandomSource(seed: .random(in: 0 ... .max)), logger: logger,
             encrypts: !settings.recipients.isEmpty, delay: delay,
-            lineage: { replica.backupLineage }, isOutvoted: { replica.status.isOutvoted })
+            lineage: { replica.backupLineage }, mayGiveData: { replica.status.may(.giveData) })
     }
 
     private func perform(_ query: ArchiveProcedure.Query, in store: any BackupStore) async

@@ -61,7 +61,9 @@ struct MemberBackups: Sendable {
                         "see": "troubleshooting.md#the-backup-directory-is-temporary",
                     ])
             }
-            while !isPublished() || replica.status.awaitsComparison, !Task.isCancelled {
+            while !isPublished() || replica.status.refusal(of: .backUp) == .uncompared,
+                !Task.isCancelled
+            {
                 try? await Task.sleep(for: .milliseconds(100))
             }
             let watch = DataLossWatch(

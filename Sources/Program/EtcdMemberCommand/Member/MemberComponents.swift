@@ -63,9 +63,6 @@ struct MemberComponents: Sendable {
     private let peerUsage: PeerUsage
     private let services: HTTPServices
     private let routerSettings: HTTPRouter.Settings
-    /// The user of this member, if `setup` has made its certificate.
-    let setupUser: String?
-    private let requiresAuth: Bool
 
     init(
         replica: Replica, transport: PeerTransport, loops: MemberLoops,
@@ -84,15 +81,13 @@ struct MemberComponents: Sendable {
         self.tls = tls
         self.audit = audit
         self.admission = admission
-        setupUser = tls.setupUser
-        requiresAuth = config.rootPassword != nil || setupUser != nil
         handler = RequestHandler(
             replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,
             pools: BlockingWorkPools(
                 passwords: threads.passwords, scans: threads.scans, reads: threads.reads,
                 coldReads: threads.coldReads),
             connectivity: TransportConnectivity(transport: transport),
-            needsKnownUser: setupUser != nil)
+            needsKnownUser: tls.setupUser != nil)
         statistics = TransportStatistics(
             transport: transport, status: replica.status, clock: clock)
         let httpMetrics = HTTPMetrics()
@@ -225,7 +220,7 @@ struct MemberComponents: Sendable {
                 handler: handler, dispatcher: procedures.dispatcher,
                 relay: relay, background: threads.reads))
         let metrics = StartProbes(
-            local: admission.local, auth: requiresAuth ? replica.v3.auth : nil,
+            status: replica.status,
             next: HTTPRouter(settings: routerSettings, surface: .metrics, services: services))
         return MemberListeners.Handlers(
             peers: AdmissionHandler(

@@ -34,8 +34,7 @@ final class MemberService: Sendable {
 
     private let config: ServerConfig
     private let parts: MemberComponents
-    private let lossWait: LossWait
-    private let authSetup: AuthSetup
+    private let queries: ServiceQueries
     private let wiring: RoleWiring
     private let listeners: MemberListeners
     private let isStopRequested = Atomic(false)
@@ -75,10 +74,7 @@ final class MemberService: Sendable {
             preconditionFailure("no files are open")
         }
         self.parts = parts
-        lossWait = LossWait(
-            parts, snapshot: files.snapshot.metadata, systemd: systemd, logger: logger)
-        authSetup = AuthSetup(
-            password: rootPassword, parts: parts, systemd: systemd, logger: logger)
+        queries = ServiceQueries(parts: parts, rootPassword: rootPassword)
         self.listeners = listeners
         wiring = start.connect(files, parts) { event.yield($0) }
         try await start.checkCorruption(of: files, parts)
@@ -123,15 +119,10 @@ final class MemberService: Sendable {
         let (publications, publication) = AsyncStream.makeStream(of: Void.self)
         group.addTask { [self] in await handleEvents([versionTerm, leaseTerm], publication) }
         group.addTask { [self] in
-            for await _ in publications {
-                while !parts.admission.local.hasFormerRole {
-                    guard (try? await Task.sleep(for: .milliseconds(100))) != nil else { return }
-                }
-                if listeners.acceptsClients { continue }
-                guard await lossWait.run() else { return }
-                guard await authSetup.run() else { return }
-                await published()
-            }
+            guard await publications.contains(where: { true }),
+                await parts.admission.awaitService(queries.perform)
+            else { return }
+            await published()
         }
         group.addTask { [self] in await parts.preloadDatabase() }
         group.addTask { [self] in await parts.fileChecks.run(on: parts.threads.checks) }
@@ -152,7 +143,7 @@ final class MemberService: Sendable {
                 whileApplyHasStalled: parts.replica.status)
         }
         group.addTask { [self] in
-            await parts.dispatchers.endStreams(whenOutvoted: parts.replica.status) {
+            await parts.dispatchers.endStreams(refusedBy: parts.replica.status) {
                 if listeners.acceptsClients { systemd.status(statusLine) }
             }
         }
@@ -181,24 +172,13 @@ final class MemberService: Sendable {
             group.addTask { await backups.run { self.listeners.acceptsClients } }
         }
         if let traces = parts.traces { group.addTask { await traces.run() } }
-        if config.compareMilliseconds > 0 {
-            let check = KeyComparison(
-                periodMilliseconds: config.compareMilliseconds, handler: parts.handler,
-                logger: logger)
-            group.addTask { await self.parts.procedures.run(check) }
-        }
-        if config.corruptCheckMilliseconds > 0 {
-            let checker = CorruptionChecker(
-                periodMilliseconds: config.corruptCheckMilliseconds, handler: parts.handler,
-                logger: logger)
-            group.addTask { await self.parts.procedures.run(checker) }
-        }
-        if config.compactHashCheckMilliseconds > 0 {
-            let checker = CompactionHashChecker(
-                periodMilliseconds: config.compactHashCheckMilliseconds, handler: parts.handler,
-                logger: logger)
-            group.addTask { await self.parts.procedures.run(checker) }
-        }
+        let comparison = KeyComparison(
+            periodMilliseconds: config.compareMilliseconds,
+            checks: CorruptionChecks(
+                periodMilliseconds: config.corruptCheckMilliseconds,
+                compactionMilliseconds: config.compactHashCheckMilliseconds),
+            handler: parts.handler, logger: logger)
+        group.addTask { _ = await self.parts.procedures.run(comparison) }
     }
 
     /// Handles the events of the replica until the task is cancelled.
@@ -251,17 +231,18 @@ final class MemberService: Sendable {
         parts.health.announce(logger)
         listeners.logClients(logger)
         if systemd.isPresent { logger.info("notifying init daemon") }
-        // An outvoted member has started, too: the cluster needs its vote.
+        // A member whose data differs has started, too: the cluster needs its vote.
         systemd.ready(status: statusLine)
         if systemd.isPresent { logger.info("successfully notified init daemon") }
     }
 
     /// The status of a member whose client ports are open, for systemd.
     private var statusLine: String {
-        parts.replica.status.isOutvoted
-            ? "serving no keys; see troubleshooting.md#this-member-is-outvoted"
-            : "serving as \(config.name) (\(parts.replica.members.localID)) "
-                + "of \(parts.replica.members.list.count) members"
+        if let refused = Duty.services.first(where: { !parts.replica.status.may($0.duty) }) {
+            return "serving no \(refused.name); see troubleshooting.md#this-member-is-outvoted"
+        }
+        return "serving as \(config.name) (\(parts.replica.members.localID)) "
+            + "of \(parts.replica.members.list.count) members"
     }
 
     /// Logs the last lines of the startup, once the member serves and the cluster has a version.

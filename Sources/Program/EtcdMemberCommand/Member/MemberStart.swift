@@ -4,6 +4,7 @@
 import EtcdAdmission
 import EtcdAdmissionIO
 import EtcdAuth
+import EtcdBackup
 import EtcdBackupPolicy
 import EtcdClient
 import EtcdConfig
@@ -159,10 +160,18 @@ struct MemberStart: AdmissionHost {
         CrashReport.markBusError(at: admission.local.disk.files.busErrorMark)
         let files = try storage.open(mode, joined: joined, tokens: tokens)
         let parts = try assemble(files)
-        opened = (files, parts, try await listen(parts))
-        return OpenedMember(
+        var conditions = ServiceConditions()
+        conditions.hasRootPassword = config.rootPassword != nil
+        conditions.setupUser = tls.setupUser
+        if let backups = parts.backups, let url = try? backups.openStore().url {
+            conditions.store = (url, Bytes(url).shellText, backups.bootstrapID)
+        }
+        let member = OpenedMember(
             parts.replica, summary: files.summary, handler: parts.handler,
-            peers: TransportConnectivity(transport: parts.transport), timeline: parts.timeline)
+            peers: TransportConnectivity(transport: parts.transport), timeline: parts.timeline,
+            conditions: conditions)
+        opened = (files, parts, try await listen(parts))
+        return member
     }
 
     func saveSnapshot(to path: String, _ settings: ClientSettings, deadline: NIODeadline)
@@ -179,8 +188,9 @@ struct MemberStart: AdmissionHost {
         var configuration = ReplicaConfiguration(config, release: member.release)
         configuration.refusesSnapshots = admission.local.disk.record.conflict != nil
         // Without comparisons, nothing would end the refusal.
-        configuration.wasOutvoted =
-            admission.local.disk.record.isOutvoted && config.compareMilliseconds > 0
+        if config.compareMilliseconds > 0 {
+            configuration.refusedParts = admission.local.disk.record.refusedParts
+        }
         if config.backup?.archiveNanoseconds != nil { configuration.archive = ArchiveBuffer() }
         let files = PosixFileSystem()
         configuration.outageFile = OutageFile(path: DataDirectory(config).outages, in: files)
@@ -275,10 +285,10 @@ struct MemberStart: AdmissionHost {
         guard config.featureGates.contains(.initialCorruptCheck),
             member.mode == .restart(forcesNewCluster: false)
         else { return }
-        let check = InitialCorruptionCheck(
-            among: member.summary.cluster.members, handler: parts.handler, logger: logger)
+        let check = KeyComparison(
+            atStartupAmong: member.summary.cluster.members, handler: parts.handler, logger: logger)
         guard let outcome = await parts.procedures.run(check) else { throw CancellationError() }
-        guard case .failure(let failure) = outcome else { return }
-        throw BootstrapError(description: failure.description, situation: .otherData)
+        guard case .mustNotStart(let reason) = outcome else { return }
+        throw BootstrapError(description: reason, situation: .otherData)
     }
 }

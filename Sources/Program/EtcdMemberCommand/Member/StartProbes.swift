@@ -1,18 +1,15 @@
 //  Fails the probes of a member whose replica runs, but which may not serve clients yet.
 
-import EtcdAdmission
-import EtcdAuth
 import EtcdHTTPServer
 import EtcdNet
+import EtcdReplica
 import NIOCore
 import NIOHTTP1
 
-/// A handler of the metrics ports. Until `LossWait` and `AuthSetup` have ended, it fails all probes
-/// except those for liveness.
+/// A handler of the metrics ports. Until the member accepts clients, it fails all probes except
+/// those for liveness.
 struct StartProbes: HTTPHandler {
-    let local: LocalMember
-    /// `nil` if the member may serve without authentication.
-    let auth: AuthStore?
+    let status: ReplicaStatus
     let next: any HTTPHandler
 
     func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
@@ -33,15 +30,16 @@ struct StartProbes: HTTPHandler {
     }
 
     private func fault(for target: String) -> String? {
-        if local.isServing || ["/livez", "/metrics"].contains(where: target.hasPrefix) {
-            return nil
-        }
-        if local.loss.reason != nil {
-            return "the member waits in the situation lost-data; see troubleshooting.md#lost-data"
-        }
-        if auth?.isEnabled == false { return "authentication is not enabled yet" }
+        guard case .starting(let wait)? = status.refusal(of: .acceptClients),
+            !["/livez", "/metrics"].contains(where: target.hasPrefix)
+        else { return nil }
+        return switch wait {
+        case .lostData:
+            "the member waits in the situation lost-data; see troubleshooting.md#lost-data"
+        case .authentication: "authentication is not enabled yet"
+        case .checks where !target.contains("serializable=true"): "the member serves no clients yet"
         // A new member that only lacks a quorum passes this probe, as with etcd.
-        if local.loss.state == nil || target.contains("serializable=true") { return nil }
-        return "the member serves no clients yet"
+        case .checks, .quorum: nil
+        }
     }
 }

@@ -33,7 +33,8 @@ package struct AdmissionMetrics: Sendable {
             "1 while this member serves no clients, with the situation in which it waits.",
             type: "gauge", [("situation=\"\(situation ?? "none")\"", situation == nil ? 0 : 1)])
         if let replica = local.opened?.replica {
-            let differing = replica.status.differingMembers
+            let standing = replica.status.standing
+            let differing = standing.differingMembers()
             text.family(
                 "etcd_swift_hash_mismatch",
                 "1 for each member whose keys, leases or users are not those of a majority.",
@@ -41,6 +42,15 @@ package struct AdmissionMetrics: Sendable {
                 replica.members.list.map { member in
                     let labels = "member=\(Self.label(member.name)),member_id=\"\(member.id)\""
                     return (labels, differing.contains(member.id) ? 1 : 0)
+                })
+            text.family(
+                "etcd_swift_part_mismatch",
+                "1 for each part of the data in which a member differs.",
+                type: "gauge",
+                DataPart.allCases.flatMap { part in
+                    standing.differingMembers(in: part).map {
+                        ("member_id=\"\($0)\",part=\"\(part.rawValue)\"", 1)
+                    }
                 })
             let unverified = replica.v3.disputes.unverified.withLock { $0 }
             text.family(

@@ -26,14 +26,15 @@ package final class LocalMember: Sendable {
         /// Whether this process has confirmed that it is the one that responds at the member's peer
         /// URLs.
         var isIdentified = false
-        var isServing = false
         var reportsState = false
         var ignoresForce = false
 
+        /// Why the member waits although it has caught up; see `Admission.init(serving:)`.
+        var lastCheck: Notice?
+
+        var isServing: Bool { opened?.replica.status.may(.acceptClients) == true }
         /// `lostData` comes first, because the other situations come and go during its restore.
-        func shownSituation(loss: String?) -> Situation? {
-            loss == nil ? situation ?? promotionSituation : .lostData
-        }
+        var shownSituation: Situation? { lastCheck?.situation ?? situation ?? promotionSituation }
     }
 
     package let settings: AdmissionSettings
@@ -70,9 +71,7 @@ package final class LocalMember: Sendable {
     package var reporter: MemberReporter { MemberReporter(local: self) }
     package var opened: OpenedMember? { status.withLock { $0.opened } }
     /// Why the member waits, if it does.
-    package var situation: Situation? {
-        status.withLock { $0 }.shownSituation(loss: loss.reason)
-    }
+    package var situation: Situation? { status.withLock { $0.shownSituation } }
     /// True from the detection of corruption until the member serves again.
     package var isRepairing: Bool {
         status.withLock { $0.hasFinding } || disk.record.phase != .idle
@@ -86,7 +85,7 @@ package final class LocalMember: Sendable {
 
     /// False while a repaired voter is still a learner under its new ID. It must not accept clients
     /// then, because clients do not retry the requests that a learner rejects.
-    package var hasFormerRole: Bool {
+    var hasFormerRole: Bool {
         disk.record.rejoin?.isLearner != false || opened?.replica.members.isLocalLearner == false
     }
 
@@ -96,10 +95,27 @@ package final class LocalMember: Sendable {
     /// Reports that the member accepts clients. It has applied an entry that this process has
     /// proposed, and so has caught up with its leader.
     package func noteServing() {
-        if let opened { voting.restore(of: opened) }
         // `MemberWatch` must always see the abstention or the service.
-        status.withLock { $0.isServing = true }
+        opened?.replica.status.updateStanding {
+            $0.wait = nil
+            $0.abstains = false
+            $0.mayHaveLostMembers = false
+        }
         voting.forgetAbstention()
+    }
+
+    /// Tells the probes what the member waits for.
+    func publishWait() {
+        guard let opened else { return }
+        let isLost: Bool = status.withLock { $0.lastCheck?.situation == .lostData }
+        let wait: Standing.Wait =
+            isLost
+            ? .lostData
+            : opened.lacksAuthentication ? .authentication : loss.state == nil ? .quorum : .checks
+        opened.replica.status.updateStanding {
+            precondition($0.wait != nil, "the member serves already")
+            $0.wait = wait
+        }
     }
 
     /// Why an automatic repair is forbidden, whatever the peers say; `nil` if it is allowed.

@@ -9,22 +9,15 @@ import RuntimeCore
 /// This member's `LossCheck`, as its peers and probes see it. Callable from any thread.
 package final class LossStatus: Sendable {
     private let published = Locked<(state: LossCheck.State?, witnesses: [UInt64])>((nil, []))
-    private let waitReason = Locked<String?>(nil)
 
     /// What this member has learned from its store; `nil` before it has a reason to ask.
-    package var state: LossCheck.State? {
+    package internal(set) var state: LossCheck.State? {
         get { published.withLock { $0.state } }
         set { published.withLock { $0.state = newValue } }
     }
 
-    /// Why the member waits in the situation `lostData`; `nil` if it does not.
-    package var reason: String? {
-        get { waitReason.withLock { $0 } }
-        set { waitReason.withLock { $0 = newValue } }
-    }
-
     /// Tells the peers the present state of `check`.
-    package func publish(_ check: LossCheck) {
+    func publish(_ check: LossCheck) {
         let witnesses = check.verdict == .wait ? check.witnesses.sorted() : []
         published.withLock { $0 = (check.state, witnesses) }
     }
@@ -40,7 +33,7 @@ extension LocalMember {
     /// Returns the request for the reports of the peers.
     ///
     /// - Parameter onlyConnected: whether to skip the peers that may cost a timeout.
-    package func lossQuestion(onlyConnected: Bool) -> Question {
+    func lossQuestion(onlyConnected: Bool) -> Question {
         guard let opened else { return Question(urls: []) }
         let peers = opened.others.filter {
             !onlyConnected || opened.peers.activeSince($0.id) != nil
@@ -51,7 +44,7 @@ extension LocalMember {
 
     /// Returns the `lossCheck` of the peers of this member's lineage, by their IDs. A peer that has
     /// not responded counts as `lost` if another one waits for it.
-    package func lossChecks(in survey: Survey) -> [UInt64: LossCheck.State] {
+    func lossChecks(in survey: Survey) -> [UInt64: LossCheck.State] {
         guard let opened else { return [:] }
         var states: [UInt64: LossCheck.State] = [:]
         for peer in survey.reports where opened.sharesLineage(with: peer) {

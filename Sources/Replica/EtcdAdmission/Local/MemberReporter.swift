@@ -15,10 +15,9 @@ package struct MemberReporter: Sendable {
     package var wait: MemberWait? {
         let status = local.status.withLock { $0 }
         if status.isServing, status.state == .member { return nil }
-        let loss = local.loss.reason
         return MemberWait(
-            activity(status), situation: status.shownSituation(loss: loss),
-            reason: loss ?? status.reason, cause: status.cause)
+            activity(status), situation: status.shownSituation,
+            reason: status.lastCheck?.reason ?? status.reason, cause: status.cause)
     }
 
     private func activity(_ status: LocalMember.Status) -> MemberWait.Activity {
@@ -68,7 +67,8 @@ package struct MemberReporter: Sendable {
         report.members = cluster.members
         report.removed = cluster.removed
         report.dataSummary = opened.dataSummary
-        if replica.abstains || status.state == .unverified && local.disk.record.abstention != nil {
+        if !replica.may(.vote) || status.state == .unverified && local.disk.record.abstention != nil
+        {
             report.state = .behind
         }
         report.canWrite = replica.leader != .none && opened.handler.writeFault == nil

@@ -1,6 +1,9 @@
 //  What the admission knows of a member whose files are open.
 
+import EtcdAuth
+import EtcdBackupPolicy
 package import EtcdDataDirectory
+import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 package import EtcdReplica
@@ -15,17 +18,35 @@ package struct OpenedMember: Sendable {
     package let summary: WALSummary
     let handler: RequestHandler
     let peers: any PeerConnectivity
+    let conditions: ServiceConditions
     private let timeline: Timeline?
 
     package init(
         _ replica: Replica, summary: WALSummary, handler: RequestHandler,
-        peers: any PeerConnectivity, timeline: Timeline?
+        peers: any PeerConnectivity, timeline: Timeline?,
+        conditions: ServiceConditions = ServiceConditions()
     ) {
         self.replica = replica
         self.summary = summary
         self.handler = handler
         self.peers = peers
         self.timeline = timeline
+        self.conditions = conditions
+        if lacksAuthentication { replica.status.updateStanding { $0.wait = .authentication } }
+    }
+
+    /// Whether the member must enable authentication before it serves.
+    var lacksAuthentication: Bool {
+        (conditions.hasRootPassword || conditions.setupUser != nil) && !replica.v3.auth.isEnabled
+    }
+
+    /// Returns whether the cluster has anything that a client has written, or this member has
+    /// served in it.
+    func hasServed(_ local: LocalMember) -> Bool {
+        replica.v3.reader.currentRevision > 1 || replica.v2State.isInUse
+            || replica.v3.auth.isEnabled
+            || BackupRecord(in: local.settings.directory, local.fileSystem)?.line
+                == replica.backupLineage.line
     }
 
     var id: MemberID { replica.members.localID }

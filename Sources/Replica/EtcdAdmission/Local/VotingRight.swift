@@ -24,8 +24,10 @@ package final class VotingRight: Sendable {
     /// Keeps the member from voting and campaigning. That also holds after a restart, unless the
     /// record cannot be written, as on a full disk.
     func suspend(of member: OpenedMember, _ abstention: AdmissionRecord.Abstention) {
-        member.replica.status.abstains = true
-        member.replica.status.mayLeadAlone = abstention == .tornTail
+        member.replica.status.updateStanding {
+            $0.abstains = true
+            $0.mayHaveLostMembers = abstention != .tornTail
+        }
         reason.withLock { $0 = abstention }
         try? disk.update {
             $0.abstention = abstention
@@ -36,12 +38,6 @@ package final class VotingRight: Sendable {
             metadata: [
                 "reason": "\(abstention.rawValue)", "data-dir": "\(disk.files.directory.root)",
             ])
-    }
-
-    /// Lets a member vote that has caught up. Call `forgetAbstention` next.
-    func restore(of member: OpenedMember) {
-        member.replica.status.abstains = false
-        member.replica.status.mayLeadAlone = true
     }
 
     /// Clears the reason, also in the admission record.

@@ -84,7 +84,7 @@ struct MemberWatch: AdmissionState {
             local.logger.info("the data directory has changed; starting with it")
             return .stop(.repaired)
         }
-        if local.isServing, status.abstains {
+        if local.isServing, !status.may(.vote) {
             // A serving member has lost entries: its machine was reverted to a snapshot with its
             // memory. It catches up after a restart.
             local.voting.suspend(of: opened, .lostEntries)
@@ -92,7 +92,7 @@ struct MemberWatch: AdmissionState {
         }
         followAbstention(local)
         // After a write error, the next step tries again.
-        try? local.disk.update { $0.isOutvoted = status.isOutvoted }
+        try? local.disk.update { $0.refusedParts = status.standing.refusedParts }
         conflictSince = status.conflictsWithLeader ? conflictSince ?? round.now : nil
         // A round may run several times, and must not read all keys each time.
         if updateOwnHash() { return .wait(milliseconds: 0, notice) }
@@ -165,7 +165,7 @@ struct MemberWatch: AdmissionState {
                 || local.contacts.waiting.withLock({ !$0.isEmpty })
                 || opened.others.contains(where: { opened.peers.activeSince($0.id) == nil })
                 || lastSurvey.map(round.seconds) ?? 0 >= Self.idleSurveySeconds
-                || original != nil || opened.replica.status.abstains
+                || original != nil || !opened.replica.status.may(.vote)
         else { return nil }
         // The WAL of a member that is behind may not name its peers yet.
         let listed = round.settings.initialMembers.filter { $0.name != round.settings.name }
@@ -201,7 +201,7 @@ struct MemberWatch: AdmissionState {
             let missing = opened.others.filter { opened.peers.activeSince($0.id) == nil }
             notice = .noMajority(missing, survey, of: opened.clusterID)
         }
-        if opened.replica.status.abstains { notice = try waitBehind(peers, round) }
+        if !opened.replica.status.may(.vote) { notice = try waitBehind(peers, round) }
         let waiting = peers.filter { differs($0) || $0.situation == .otherData }
         warn(about: status.isServing ? waiting : [], original, round)
         return nil
@@ -212,7 +212,7 @@ struct MemberWatch: AdmissionState {
     /// never begin to serve.
     private var lacksRestore: Bool {
         opened.replica.members.clusterVersion == nil
-            && opened.replica.status.differingMembers.contains(opened.id)
+            && opened.replica.status.standing.differingMembers().contains(opened.id)
     }
 
     /// Logs, at most once a minute, the peers whose data conflicts with this member's.
@@ -299,8 +299,8 @@ struct MemberWatch: AdmissionState {
         } else if opened.startedAlone, local.voting.abstention == nil {
             // A sole voter has no leader but itself. The leader that found it behind belongs to an
             // `OriginalCluster`, so do not record the abstention.
-            status.abstains = status.hasLostEntries
-        } else if status.hasLostEntries || status.abstains && local.voting.abstention == nil,
+            status.updateStanding { $0.abstains = status.hasLostEntries }
+        } else if status.hasLostEntries || !status.may(.vote) && local.voting.abstention == nil,
             local.voting.abstention != .lostEntries
         {
             local.voting.suspend(of: opened, .lostEntries)
@@ -332,7 +332,7 @@ struct MemberWatch: AdmissionState {
         } else if electorate.permitsVote(
             despite: reason, isContradicted: isContradicted, seconds: seconds)
         {
-            status.abstains = false
+            status.updateStanding { $0.abstains = false }
             local.logger.info("the other members need this one for their quorum; voting again")
             return nil
         }

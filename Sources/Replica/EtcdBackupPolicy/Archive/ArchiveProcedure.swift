@@ -56,7 +56,7 @@ package struct ArchiveProcedure: Procedure {
     private let encrypts: Bool
     private let delay: @Sendable () -> Double
     private let lineage: @Sendable () -> BackupLineage
-    private let isOutvoted: @Sendable () -> Bool
+    private let mayGiveData: @Sendable () -> Bool
     private let logger: Logger
     private var random: RandomSource
     private var phase = Phase.idle
@@ -88,12 +88,12 @@ package struct ArchiveProcedure: Procedure {
     ///   - delay: returns for how many intervals a change waits for this member's turn: at least 1,
     ///     or 0 to upload all entries at once.
     ///   - lineage: returns the member's present state, without waiting.
-    ///   - isOutvoted: returns whether a majority contradicts this member. It then takes no turn,
+    ///   - mayGiveData: returns false if a majority contradicts this member. It then takes no turn,
     ///     because a segment has the revisions and hashes of its member.
     package init(
         _ status: ArchiveStatus, random: RandomSource, logger: Logger, encrypts: Bool = false,
         delay: @escaping @Sendable () -> Double, lineage: @escaping @Sendable () -> BackupLineage,
-        isOutvoted: @escaping @Sendable () -> Bool = { false }
+        mayGiveData: @escaping @Sendable () -> Bool = { true }
     ) {
         self.status = status
         self.random = random
@@ -101,7 +101,7 @@ package struct ArchiveProcedure: Procedure {
         self.encrypts = encrypts
         self.delay = delay
         self.lineage = lineage
-        self.isOutvoted = isOutvoted
+        self.mayGiveData = mayGiveData
     }
 
     private var buffer: ArchiveBuffer { status.buffer }
@@ -163,7 +163,7 @@ package struct ArchiveProcedure: Procedure {
 
     private mutating func beginTurn() -> Step {
         guard isDue || turnAt.map({ $0 <= now }) == true else { return sleep(Self.pollNanoseconds) }
-        if isOutvoted() { return sleep(interval / 2) }
+        if !mayGiveData() { return sleep(interval / 2) }
         let lineage = lineage()
         if lineage.line != line {
             // Only now, because a report names the line that lacks the writes.

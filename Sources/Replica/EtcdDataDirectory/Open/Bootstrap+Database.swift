@@ -108,7 +108,8 @@ extension Bootstrap {
         let continuity = try Continuity(
             ofDatabase: received, saved: file?.data ?? .empty, after: backend,
             v2Keys: isComparable == true ? v2Keys?.image : nil,
-            isOutvoted: RepairFiles(directory, in: backend.fileSystem).record.isOutvoted)
+            isContradicted: !RepairFiles(directory, in: backend.fileSystem).record.refusedParts
+                .isEmpty)
         let isIntact = backend.views.corruption == nil
         backend.close()
         let kept = KeptDatabases(beside: directory.snapshots, in: backend.fileSystem)

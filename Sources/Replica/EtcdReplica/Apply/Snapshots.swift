@@ -78,7 +78,7 @@ struct Snapshots {
     private func encoding(_ image: V2Image, name: String)
         -> @Sendable () -> Result<Snapshot, WALError>
     {
-        let parts = Locked(image.parts(bytes: v3.settings.v2Saving.stepBytes, isExact: false))
+        let parts = Locked(image.parts(bytes: v3.settings.v2Saving.stepBytes))
         let (path, files) = (state.temporaryPath(name), v3.backend.fileSystem)
         return { [metadata] in
             parts.withLock { parts in
@@ -239,10 +239,10 @@ struct Snapshots {
     private func commit(for followers: [MemberID], _ now: Instant, _ outputs: inout [ApplyOutput])
         -> Bool
     {
-        if replica.status.isOutvoted {
+        if !replica.status.may(.giveData) {
             for peer in followers {
                 logger.warning(
-                    "sending no snapshot, because this member is outvoted; start all other members",
+                    "sending no snapshot, because this member differs; start all other members",
                     metadata: ["remote-peer-id": "\(peer)"])
             }
             return false

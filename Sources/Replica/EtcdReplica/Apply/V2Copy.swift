@@ -79,12 +79,15 @@ final class V2Copy {
             }
         }
         let status = keys.status
+        precondition(
+            status.index <= max(state.index, v3.appliedIndex), "the keys are ahead of the database")
         replayEnd = status.index > state.index ? status.index : nil
         if !status.isCurrent { logOutdated() }
     }
 
     /// Ends the replay. Call it after applying the last entry that the restored v2 store contains.
     func finishReplay() {
+        precondition(replayEnd == state.index, "the replay ends at the last entry of the copy")
         replayEnd = nil
         let wasCurrent = keys.isCurrent
         keys.finishReplay(in: state.term, membership: members.snapshot)
@@ -119,7 +122,9 @@ final class V2Copy {
 
     /// Like `update`, but writes such an image at once.
     func save() throws(BackendError) {
-        if !update() { try records.finish() }
+        if update() { return }
+        try records.finish()
+        precondition(!records.isSaving, "the database has no whole copy")
     }
 
     /// Runs one step of saving the v2 keys, and of freeing the memory of deleted ones.
@@ -165,6 +170,7 @@ final class V2Copy {
         guard !keys.isCurrent, sent.status.index >= keys.lastOtherChange else { return }
         do {
             let copy = try updatedCopy(sent, applier)
+            precondition(copy.status.index == state.index, "the copy has missed entries")
             defer {
                 reopenRecords()
                 if keys.isCurrent { records.follow(keys) }
@@ -205,6 +211,7 @@ final class V2Copy {
         let updated = V2State(memory: v3.settings.memory)
         updated.replace(by: try sent.load(memory: v3.settings.memory))
         while let entries = later?.entries, let last = entries.last {
+            precondition(last.index <= state.index, "the copy would get entries before the member")
             for entry in entries { applier.redo(entry, on: updated) }
             repeat { updated.releaseDeleted() } while updated.hasDeleted
             later = try read(after: last.index)

@@ -87,7 +87,7 @@ package struct V2Sharing {
         guard !isEncoding, !members.isEmpty else { return }
         isEncoding = true
         let copy = replica.v2State.copy(at: state.index, state.term)
-        let parts = Locked(copy.image.parts(bytes: LongBytes.partBytes, isExact: true))
+        let parts = Locked(copy.image.parts(bytes: LongBytes.partBytes))
         let (path, files) = (state.temporaryPath("v2-copy"), state.v3.backend.fileSystem)
         outputs.append(
             .encodeSnapshot { [status = copy.status] in

@@ -91,8 +91,8 @@ package struct ConsensusRole: Role, ~Copyable {
         _ inputs: [ConsensusInput], now: ClockReading, outputs: inout [ConsensusOutput]
     ) {
         hasRun = true
-        node.abstains = status.abstains || node.hasLostEntries
-        node.mayLeadAlone = status.mayLeadAlone
+        node.abstains = !status.may(.vote) || node.hasLostEntries
+        node.mayLeadAlone = status.may(.leadAlone)
         proposals.bytesMax = min(
             settings.memory.clientBudget(beside: stored?.usedBytes ?? 0),
             stored?.uncommittedBytesMax ?? .max)
@@ -168,7 +168,7 @@ package struct ConsensusRole: Role, ~Copyable {
                     if !message.outages.isEmpty, message.term == node.term {
                         status.publish(leaderOutages: message.outages)
                     }
-                    if node.hasLostEntries { status.abstains = true }
+                    if node.hasLostEntries { status.updateStanding { $0.abstains = true } }
                 }
             }
         case .persisted(let number):

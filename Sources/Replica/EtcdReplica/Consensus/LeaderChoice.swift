@@ -20,12 +20,12 @@ struct LeaderChoice {
         case fullMemory = "memory is full"
         case stall = "member has stalled"
         case slowDisk = "disk is slow"
-        case outvoted = "a majority contradicts this member's data"
+        case otherData = "a majority contradicts this member's data"
         case priority = "another member has a higher priority"
         case ownPriority = "this member has a higher priority"
 
         var isFault: Bool {
-            [.fullDisk, .fullMemory, .stall, .slowDisk, .outvoted].contains(self)
+            [.fullDisk, .fullMemory, .stall, .slowDisk, .otherData].contains(self)
         }
     }
 
@@ -205,7 +205,7 @@ struct LeaderChoice {
         if isStopping { return attempt(.stop, raft) { _ in true } }
         if isWALFull { return attempt(.fullDisk, raft) { candidates.contains($0.id) } }
         if let transfer = transferForStall(now, raft, among: candidates) { return transfer }
-        if status.isOutvoted { return transferToReady(.outvoted, now, raft) }
+        if !status.may(.lead) { return transferToReady(.otherData, now, raft) }
         guard endsPeriod, settings.changesLeaderProactively else { return nil }
         // If the successor needs this member's vote, the vote must reach the disk in time.
         let ready = followers.count { isReady($0, raft) }
@@ -321,7 +321,7 @@ struct LeaderChoice {
         return follower.candidacy.isHealthy && isReachable(follower) && !progress.isLearner
             && progress.state == .replicate && progress.match >= min(earlierCommit, raft.commit)
             // A follower that runs etcd does not report this itself.
-            && !status.outvotedMembers.contains(follower.id)
+            && status.mayLead(follower.id)
     }
 
     /// Returns an urgent transfer to a suitable member that has not been tried yet. A transfer

@@ -69,6 +69,7 @@ struct MemoryCensus {
         let receivers = ids.sorted().filter {
             observe($0, hasLeader: raft.leader != .none, isDue: isDue)
         }
+        precondition(Set(peers.keys) == ids, "the census has each peer, and no former one")
         publish(raft, isCurrent: isCurrent)
         guard memory.limit < MemoryReport.bytesMax else { return [] }
         let report = MemoryReport(
@@ -81,6 +82,7 @@ struct MemoryCensus {
     private mutating func observe(_ id: MemberID, hasLeader: Bool, isDue: Bool) -> Bool {
         var peer = peers[id] ?? Peer()
         defer { peers[id] = peer }
+        precondition(peer.missedTicks <= peer.silentTicks ?? .max, "only silent ticks are missed")
         let link = sensors.link(id)
         // Only the stream that this member has dialled carries the peer's heartbeats. The other one
         // stays open while the peer is frozen, or its machine is off.
@@ -122,6 +124,7 @@ struct MemoryCensus {
         memory.publish(
             StoredMemory.Quorum(
                 assumedLimit: max(assumed, confirmed), confirmedLimit: confirmed, peers: reports))
+        precondition(reports[localID] == nil, "this member counts twice")
         let used = memory.usedBytes
         lacksMemory =
             used > memory.limit

@@ -35,90 +35,82 @@ struct ComparisonReadings: Sendable {
     let isAmbiguous: Bool
 }
 
-/// The members that are known to differ from the majority, in ascending order.
+/// What the rounds so far have found. Neither table has an empty list.
 struct DifferingMembers: Sendable {
-    var keys: [MemberID] = []
-    /// Another auth revision counts like other keys, because members reject writes that carry a
-    /// lower one.
-    var authRevision: [MemberID] = []
-    /// For users, leases and v2 keys, by their names in `HashKVResponse.parts`.
-    var parts: [String: [MemberID]] = [:]
-    /// The members that a majority has contradicted in any of these, and that have not agreed with
-    /// a majority since. The lists above also name members if there is no majority.
-    var outvoted: [MemberID] = []
+    /// See `Standing.suspects`.
+    var suspects: [DataPart: [MemberID]] = [:]
+    /// See `Standing.outvoted`.
+    var outvoted: [DataPart: [MemberID]] = [:]
 
-    var all: [MemberID] { Set(keys + authRevision + parts.values.joined()).sorted() }
+    var isEmpty: Bool { suspects.isEmpty && outvoted.isEmpty }
 }
 
 /// The result of a round.
 ///
 /// Each voter's hash counts as a vote. A database that was copied from a peer would only repeat
 /// that peer's vote, so it has no vote until it is confirmed. It is confirmed when it agrees with
-/// all voters, or with a majority in which copied databases are not counted.
+/// all voters, or with a majority that are not copies.
 struct ComparisonVerdict {
     typealias Result = HashComparison<MemberID>.Result
 
-    let keys: Result
-    let authRevision: Result
-    /// The results for users, leases and v2 keys, sorted by their names in `HashKVResponse.parts`.
-    let otherParts: [(name: String, result: Result)]
-    let differing: DifferingMembers
+    /// The parts in which this round has found a difference.
+    var differences: [(part: DataPart, result: Result)] = []
+    var differing = DifferingMembers()
     /// Whether the compared members are a majority with the same keys, and nothing else is known to
     /// differ.
-    let agreesWithMajority: Bool
+    var agreesWithMajority: Bool = false
     /// Whether this member's database is confirmed, if it is a copy.
-    let confirmsCopy: Bool
+    var confirmsCopy: Bool = false
 }
 
 extension ComparisonReadings {
     var members: [MemberReading] { [local] + peers }
 
+    /// The result for the v3 keys if copies have a vote, too.
+    var keysByAllVoters: ComparisonVerdict.Result { compare(.keys, countsCopies: true).result }
+
     /// Returns the result of the round.
     ///
-    /// - Parameter earlier: the result of the last round. If this round finds no difference, a
-    ///   member stays in it until a majority has been compared with that member.
+    /// - Parameter earlier: the result of the last round. A member stays in it until that part of
+    ///   its data has agreed with a majority.
     func verdict(after earlier: DifferingMembers) -> ComparisonVerdict {
         precondition(local.isComparable && !peers.contains { $0.id == local.id })
-        let keys = compare(countsCopies: false, state(ofKeys:))
-        let withCopies = compare(countsCopies: true, state(ofKeys:))
-        let auth = compare(\.authRevision, after: earlier.authRevision)
-        let parts = own.parts.keys.sorted().filter { $0 != ComparisonPoint.authRevisionPart }
-            .map { name in
-                (name, compare({ $0.hash?.parts[name] }, after: earlier.parts[name] ?? []))
+        var verdict = ComparisonVerdict()
+        for part in DataPart.allCases {
+            let originals = compare(part, countsCopies: false)
+            let hasMajority: Bool = compare(part, countsCopies: true).hasMajority
+            let compared: [MemberID] = members.filter {
+                state(of: part, in: $0) != nil || part == .keys && $0.isComparable
+            }.map(\.id)
+            let wrong: [MemberID] =
+                originals.result == .undecided ? compared : originals.result.minority
+            /// Returns `found`, and those of `old` that have not agreed with a majority.
+            func update(_ old: [MemberID]?, adding found: [MemberID]) -> [MemberID]? {
+                let ids: [MemberID] = members.map(\.id).filter { id in
+                    let agrees: Bool = hasMajority && compared.contains(id) && !wrong.contains(id)
+                    return found.contains(id) || old?.contains(id) == true && !agrees
+                }
+                return ids.isEmpty ? nil : ids.sorted()
             }
-        var differing = DifferingMembers(
-            keys: suspects(
-                by: keys.result, earlier: earlier.keys, hasMajority: withCopies.hasMajority,
-                responding: members.filter {
-                    $0.isComparable || ($0.status ?? $0.revisions) != nil
-                },
-                uncompared: members.filter { !$0.isComparable }),
-            authRevision: auth.suspects,
-            parts: own.parts.isEmpty
-                ? earlier.parts : Dictionary(uniqueKeysWithValues: parts.map { ($0, $1.suspects) }))
-        let contradicted = keys.result.minority + auth.outvoted + parts.flatMap(\.1.outvoted)
-        let unsettled = differing.all
-        differing.outvoted = members.filter { member in
-            let agrees =
-                withCopies.hasMajority && member.isComparable && !unsettled.contains(member.id)
-            return contradicted.contains(member.id)
-                || earlier.outvoted.contains(member.id) && !agrees
-        }.map(\.id).sorted()
-        let confirmsCopy =
-            switch keys.result {
-            case .equal: keys.hasMajority || (withCopies.hasMajority && withCopies.isUnanimous)
-            case .differ(let wrong): !wrong.contains(local.id)
-            case .undecided: false
-            }
-        precondition(keys.result == .equal || !differing.keys.isEmpty, "a difference is lost")
-        precondition(!confirmsCopy || withCopies.hasMajority, "a minority has confirmed a copy")
-        precondition(!confirmsCopy || !differing.keys.contains(local.id), "the copy differs")
-        return ComparisonVerdict(
-            keys: keys.result, authRevision: auth.result,
-            otherParts: parts.map { ($0, $1.result) }, differing: differing,
-            agreesWithMajority: keys.result == .equal && withCopies.hasMajority
-                && differing.authRevision.isEmpty && differing.parts.values.allSatisfy(\.isEmpty),
-            confirmsCopy: confirmsCopy)
+            let outvoted = update(earlier.outvoted[part], adding: originals.result.minority)
+            let voters: [MemberID] = members.filter { !$0.isLearner }.map(\.id)
+            precondition(
+                !originals.hasMajority
+                    || 2 * voters.count { outvoted?.contains($0) == true } < voters.count,
+                "a majority is outvoted")
+            verdict.differing.outvoted[part] = outvoted
+            verdict.differing.suspects[part] = update(earlier.suspects[part], adding: wrong)
+            if originals.result != .equal { verdict.differences.append((part, originals.result)) }
+        }
+        let (keys, all) = (compare(.keys, countsCopies: false), compare(.keys, countsCopies: true))
+        verdict.agreesWithMajority = all.hasMajority && verdict.differing.isEmpty
+        verdict.confirmsCopy =
+            (keys.hasMajority || all.hasMajority && all.isUnanimous)
+            && !verdict.differing.suspects.values.joined().contains(local.id)
+        precondition(
+            verdict.differences.allSatisfy { verdict.differing.suspects[$0.part] != nil },
+            "a difference is lost")
+        return verdict
     }
 
     /// Returns what the round shows about a peer after a disputed entry, which one side may have
@@ -134,7 +126,9 @@ extension ComparisonReadings {
         case .other: return .missing
         case .authRevision: return peer.authRevision == nil ? .missing : .conclusive
         case .keys:
-            let isReported = differing.keys.contains { $0 == peer.id || $0 == local.id }
+            let isReported = (differing.suspects[.keys] ?? []).contains {
+                $0 == peer.id || $0 == local.id
+            }
             let isIdle = own.revision == currentRevision && own.revision == peer.revisions?.keys
             if isReported || isIdle { return .conclusive }
             let agrees = peer.isComparable && peer.hash?.hash == own.hash
@@ -142,32 +136,25 @@ extension ComparisonReadings {
         }
     }
 
-    /// Compares a checksum of something else than the v3 keys.
-    ///
-    /// - Parameter earlier: the suspects of the last round.
-    private func compare(_ checksum: (MemberReading) -> UInt32?, after earlier: [MemberID])
-        -> (result: ComparisonVerdict.Result, suspects: [MemberID], outvoted: [MemberID])
-    {
-        let all = compare(countsCopies: true) { checksum($0).map { .hash($0) } }
-        let originals = compare(countsCopies: false) { checksum($0).map { .hash($0) } }
-        let suspects = suspects(
-            by: all.result, earlier: earlier, hasMajority: all.hasMajority,
-            responding: members.filter { checksum($0) != nil },
-            uncompared: members.filter { checksum($0) == nil })
-        return (all.result, suspects, originals.result.minority)
-    }
-
-    /// Compares the members for which `state` returns a value.
-    private func compare(
-        countsCopies: Bool, _ state: (MemberReading) -> HashComparison<MemberID>.State?
-    ) -> HashComparison<MemberID> {
+    /// Compares a part among the members whose state the round shows.
+    private func compare(_ part: DataPart, countsCopies: Bool) -> HashComparison<MemberID> {
         var comparison = HashComparison<MemberID>(voters: members.count { !$0.isLearner })
         for member in members {
-            guard let state = state(member) else { continue }
+            guard let state = state(of: part, in: member) else { continue }
             let abstains = !countsCopies && member.hash?.isOfCopy == true
             comparison.add(member.id, isLearner: member.isLearner || abstains, state)
         }
         return comparison
+    }
+
+    private func state(of part: DataPart, in member: MemberReading)
+        -> HashComparison<MemberID>.State?
+    {
+        switch part {
+        case .keys: state(ofKeys: member)
+        case .authRevision: member.authRevision.map { .hash($0) }
+        default: member.hash?.parts[part.field].map { .hash($0) }
+        }
     }
 
     /// Returns the state of a member's keys; `nil` if the round does not show it. Without a hash,
@@ -189,20 +176,9 @@ extension ComparisonReadings {
         if revision > currentRevision { return .ahead }
         return revision < own.revision && latest.applied >= hashedIndex ? .behind : nil
     }
-
-    private func suspects(
-        by result: ComparisonVerdict.Result, earlier: [MemberID], hasMajority: Bool,
-        responding: [MemberReading], uncompared: [MemberReading]
-    ) -> [MemberID] {
-        switch result {
-        case .equal: hasMajority ? earlier.filter(uncompared.map(\.id).contains) : earlier
-        case .differ(let wrong): wrong
-        case .undecided: responding.map(\.id).sorted()
-        }
-    }
 }
 
 extension HashComparison.Result {
     /// The members that a majority contradicts.
-    fileprivate var minority: [ID] { if case .differ(let wrong) = self { wrong } else { [] } }
+    var minority: [ID] { if case .differ(let wrong) = self { wrong } else { [] } }
 }

@@ -1,7 +1,8 @@
-//  Compares the keys of this member with those of the majority (`--compare-interval`).
+//  Compares the data of this member with that of the majority (Admission.md, "The comparison").
 
+import EtcdAuth
 import EtcdMVCC
-import EtcdMembership
+package import EtcdMembership
 import EtcdProto
 import EtcdReplica
 import EtcdStateMachine
@@ -9,42 +10,39 @@ package import Logging
 import Raft
 package import RuntimeCore
 
-/// The regular check for data inconsistency, which runs on every member.
+/// The one check for data inconsistency, which runs on every member.
 ///
 /// A member begins a round after startup, after it has received a snapshot, and when it has not
 /// compared for one period. It proposes an entry, and all members that run etcd-swift compare their
 /// state as of that entry. A member also begins a round when a peer that has missed the last round
-/// reconnects, because a peer that runs etcd never begins one. And it begins one right
-/// after an entry that such a peer may have applied in another way (`DisputeReview`).
+/// reconnects, because a peer that runs etcd never begins one. And it begins one right after an
+/// entry that such a peer may have applied in another way (`DisputeReview`), and when etcd's flags
+/// ask for it (`CorruptionChecks`).
 ///
-/// A difference is reported in a log message and in `ReplicaStatus.differingMembers`. A member that
-/// a majority contradicts is *outvoted*, and serves no keys (`ReplicaStatus.isOutvoted`). Nothing
-/// is repaired, because the majority may be wrong, for example when only one member was restored.
+/// A difference is reported in a log message, and in the member's `Standing`, which decides what
+/// follows. Nothing is repaired, because the majority may be wrong, for example when only one
+/// member was restored.
 ///
 /// This type decides when a round begins, and reports its result. `ComparisonRound` asks the
 /// members, and `ComparisonReadings.verdict` draws the conclusions.
 package struct KeyComparison: CoordinatedProcedure {
-    package typealias Outcome = Never
+    /// Only the comparison at startup ends.
+    package enum Outcome: Sendable, Hashable {
+        case mayStart
+        case mustNotStart(String)
+    }
 
     private enum Phase {
         case starting, sleeping, catchingUp
         case comparing(ComparisonRound)
     }
 
-    private static let choices: Logger.MetadataValue = """
-        nothing is repaired automatically, because the majority may be wrong. Read the keys from \
-        each member with --consistency=s. If the majority is right, stop each member that \
-        differs, and run `etcd-swift recover --from peers --data-dir DIRECTORY` on it to replace \
-        its keys; otherwise see troubleshooting.md#corruption-and-data-inconsistency
-        """
-    /// A leader that runs etcd may let a member that rejoins replay the Raft log, and differ again.
-    private static let choicesBesideEtcd: Logger.MetadataValue = """
-        nothing is repaired automatically. Releases of etcd apply some entries differently, and \
-        further writes may reach only some members; follow migration.md#members-have-diverged now
-        """
-
     package private(set) var wakeAt: Instant?
+    /// 0 if only `checks` begin rounds. A difference then leads to nothing but their alarm.
     private let periodMilliseconds: UInt64
+    private var checks: CorruptionChecks
+    /// All members, for the single round before the roles start; otherwise `nil`.
+    private var membersAtStartup: [Member]?
     private let handler: RequestHandler
     private let logger: Logger
     private var phase = Phase.starting
@@ -70,54 +68,78 @@ package struct KeyComparison: CoordinatedProcedure {
     private var restsUntil = Instant(nanoseconds: 0)
     private var differing = DifferingMembers()
 
-    package init(periodMilliseconds: UInt64, handler: RequestHandler, logger: Logger) {
+    /// - Parameter periodMilliseconds: `--compare-interval`.
+    package init(
+        periodMilliseconds: UInt64, checks: CorruptionChecks = CorruptionChecks(),
+        handler: RequestHandler, logger: Logger
+    ) {
         self.periodMilliseconds = periodMilliseconds
+        self.checks = checks
         self.handler = handler
         self.logger = logger
         disputes = DisputeReview(handler: handler, logger: logger)
-        differing.outvoted = handler.status.outvotedMembers
-        handler.status.awaitsComparison =
-            handler.v3.lastEntryOfEtcd > 0 && handler.members.list.count > 1
+        guard periodMilliseconds > 0 else { return }
+        differing.outvoted = handler.status.standing.outvoted
+        let isUnverified: Bool = handler.v3.lastEntryOfEtcd > 0 && handler.members.list.count > 1
+        handler.status.updateStanding { $0.awaitsComparison = isUnverified }
+    }
+
+    /// Creates the comparison of the feature gate `InitialCorruptCheck`, which needs no roles.
+    ///
+    /// - Parameter known: the members according to the applied entries.
+    package init(atStartupAmong known: [Member], handler: RequestHandler, logger: Logger) {
+        self.init(periodMilliseconds: 0, handler: handler, logger: logger)
+        membersAtStartup = known
     }
 
     /// The longest time from startup or a received snapshot to the next round.
     private var pauseMilliseconds: UInt64 { min(periodMilliseconds, 5_000) }
     private var replacements: Int { handler.v3.reader.compactionHashes.replacements }
     private var hasNewDatabase: Bool { replacements != snapshots }
+    private var isBesideEtcd: Bool { !handler.peers.etcdPeers(in: handler.members).isEmpty }
 
-    package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Never> {
+    package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Outcome> {
+        // What a difference means depends on the members and on the authentication.
+        if !differing.outvoted.isEmpty { publish(differing) }
         switch (phase, event) {
         case (_, .termStarted), (_, .lateResponse): return .wait
         case (.starting, _):
-            if handler.status.isOutvoted { logRefusal() }
+            if membersAtStartup != nil { return compare(at: nil, now) }
+            logRefusals(since: [])
+            _ = checks.begin(now, handler, logger)
             return sleep(now)
         case (.sleeping, _): return beginRoundIfDue(now)
         case (.catchingUp, .reply(.barrier)):
-            let point = usablePoint
+            let point = periodMilliseconds > 0 ? usablePoint : nil
             comparedIndex = (point ?? handler.v3.comparisons.latest)?.index ?? 0
-            let begun = ComparisonRound.begin(at: point, handler: handler, logger: logger, now: now)
-            phase = .comparing(begun.round)
-            return .ask(begun.query)
-        case (.catchingUp, _): return endRound(isAgreed: false, silent: [], now)
+            return compare(at: point, now)
+        case (.catchingUp, _): return endRound(nil, silent: [], now)
         case (.comparing(var round), _):
             switch round.take(event, now: now) {
             case .ask(let query):
                 phase = .comparing(round)
                 return .ask(query)
             case .end(let readings):
+                if let known = membersAtStartup {
+                    let objection: String? = CorruptionChecks.objection(
+                        to: readings, of: handler.members.localID, hasMembers: !known.isEmpty,
+                        logger)
+                    return .finish(objection.map { .mustNotStart($0) } ?? .mayStart)
+                }
                 hashMilliseconds = max(hashMilliseconds, round.hashMilliseconds)
-                var isAgreed = false
-                if let readings, !hasNewDatabase { isAgreed = conclude(readings) }
-                return endRound(isAgreed: isAgreed, silent: round.silentPeers, now)
+                return endRound(hasNewDatabase ? nil : readings, silent: round.silentPeers, now)
             }
         }
     }
 
-    private mutating func beginRoundIfDue(_ now: Instant) -> CoordinatorStep<Never> {
+    // MARK: Rounds
+
+    private mutating func beginRoundIfDue(_ now: Instant) -> CoordinatorStep<Outcome> {
+        let (compares, isAlone) = (periodMilliseconds > 0, handler.members.list.count <= 1)
         // A member that replays its WAL may list only itself, but does not lead.
-        if handler.members.list.count == 1, handler.status.raftState == .leader {
+        if compares, isAlone, handler.status.raftState == .leader {
             publish(DifferingMembers())
-            handler.status.awaitsComparison = false
+            handler.status.updateStanding { $0.awaitsComparison = false }
             disputes.endRound { _ in .conclusive }
         }
         let isBegun = !hasNewDatabase && handler.v3.comparisons.latest?.index ?? 0 > comparedIndex
@@ -126,16 +148,17 @@ package struct KeyComparison: CoordinatedProcedure {
         // Any client of etcd can cause disputed entries. They must not make a member read its
         // database for more than about a tenth of the time.
         let earliest = lastDisputedRound?.advanced(byMilliseconds: 10 * hashMilliseconds) ?? now
-        let isDisputed = now >= earliest && disputes.hasNewDoubts
+        let isDisputed = compares && now >= earliest && disputes.hasNewDoubts
         // A compaction may have deleted the only revisions that differ.
         let compaction = handler.v3.reader.compactRevision
         let mayAgree =
-            handler.status.isOutvoted && compaction != comparedCompaction && now >= restsUntil
-        guard
-            isBegun || now >= nextRound || hasNewDatabase || hasReturned || isDisputed || mayAgree,
-            handler.members.list.count > 1,
-            handler.status.leader != .none, handler.status.corruption == nil
-        else { return sleep(now) }
+            differing.outvoted[.keys]?.contains(handler.members.localID) == true
+            && compaction != comparedCompaction && now >= restsUntil
+        let isDue: Bool =
+            (isBegun || now >= nextRound || hasNewDatabase || hasReturned || isDisputed || mayAgree)
+            && compares && !isAlone && handler.status.leader != .none
+            && handler.status.corruption == nil
+        guard checks.begin(now, handler, logger) || isDue else { return sleep(now) }
         if hasNewDatabase || isDisputed { retryMilliseconds = 0 }
         snapshots = replacements
         comparedCompaction = compaction
@@ -146,12 +169,10 @@ package struct KeyComparison: CoordinatedProcedure {
             disputes.takeNewEntries()
         }
         // A learner cannot propose, and among members of etcd nobody else begins a round.
-        let comparesAlone = handler.members.isLocalLearner && isBesideEtcd
+        let comparesAlone = !compares || isAlone || handler.members.isLocalLearner && isBesideEtcd
         let hasPoint = isBegun && usablePoint != nil
         return .ask(.replica(hasPoint || comparesAlone ? .barrier : .beginComparison))
     }
-
-    private var isBesideEtcd: Bool { !handler.peers.etcdPeers(in: handler.members).isEmpty }
 
     /// The latest comparison point, unless it has been compared or precedes a disputed entry.
     private var usablePoint: ComparisonPoint? {
@@ -161,86 +182,113 @@ package struct KeyComparison: CoordinatedProcedure {
         return point
     }
 
-    private mutating func endRound(isAgreed: Bool, silent: [MemberID], _ now: Instant)
-        -> CoordinatorStep<Never>
+    private mutating func compare(at point: ComparisonPoint?, _ now: Instant)
+        -> CoordinatorStep<Outcome>
     {
+        precondition(wakeAt == nil, "a timer would interrupt the round")
+        let round = ComparisonRound(
+            at: point, amongAtStartup: membersAtStartup, handler: handler, logger: logger, now: now)
+        phase = .comparing(round)
+        return .ask(round.firstQuery)
+    }
+
+    private mutating func endRound(
+        _ readings: ComparisonReadings?, silent: [MemberID], _ now: Instant
+    ) -> CoordinatorStep<Outcome> {
+        checks.end(readings, now, handler, logger)
+        guard periodMilliseconds > 0 else { return sleep(now) }
+        let isAgreed: Bool = readings.map { conclude($0) } ?? false
         // Retries back off, because each round reads the databases of all members.
         let pause = min(periodMilliseconds, max(pauseMilliseconds, 2 * retryMilliseconds))
         retryMilliseconds = isAgreed && silent.isEmpty ? 0 : pause
         restsUntil = now.advanced(byMilliseconds: max(pauseMilliseconds, 10 * hashMilliseconds))
-        handler.status.awaitsComparison = false
+        handler.status.updateStanding { $0.awaitsComparison = false }
         absent = (silent, now.advanced(byMilliseconds: pause))
         nextRound = now.advanced(byMilliseconds: isAgreed ? periodMilliseconds : pause)
         return sleep(now)
     }
 
-    private mutating func sleep(_ now: Instant) -> CoordinatorStep<Never> {
+    private mutating func sleep(_ now: Instant) -> CoordinatorStep<Outcome> {
         phase = .sleeping
-        let pause: UInt64 = handler.status.isOutvoted ? 200 : isBesideEtcd ? 1_000 : .max
-        wakeAt = now.advanced(byMilliseconds: min(pauseMilliseconds, pause))
+        let pause: UInt64 = !differing.outvoted.isEmpty ? 200 : isBesideEtcd ? 1_000 : .max
+        let poll: Instant = now.advanced(byMilliseconds: min(pauseMilliseconds, pause))
+        wakeAt = periodMilliseconds > 0 ? min(poll, checks.wakeAt ?? poll) : checks.wakeAt
         return .wait
     }
+
+    // MARK: Results
 
     /// Reports the result of a round. Returns whether it needs no retry.
     private mutating func conclude(_ readings: ComparisonReadings) -> Bool {
         let verdict = readings.verdict(after: differing)
         publish(verdict.differing)
         if verdict.confirmsCopy { handler.v3.confirmCopy() }
-        log(verdict, of: readings)
+        for (part, result) in verdict.differences { log(result, in: part, readings) }
+        if verdict.agreesWithMajority {
+            logger.info(
+                "the keys agree with those of the majority",
+                metadata: ["revision": "\(readings.own.revision)"])
+        }
         disputes.endRound { readings.evidence(for: $0, verdict.differing) }
-        return verdict.agreesWithMajority && differing.keys.isEmpty && differing.outvoted.isEmpty
+        return verdict.agreesWithMajority
             && disputes.open.allSatisfy { $0.entry.rule.subject == .other }
     }
 
     private mutating func publish(_ new: DifferingMembers) {
-        let status = handler.status
-        let wasOutvoted = status.isOutvoted
+        precondition(periodMilliseconds > 0, "no round would end the difference")
+        let (members, before) = (handler.members.list, handler.status.refusedServices)
+        let isAuthEnabled: Bool = handler.v3.auth.isEnabled
         differing = new
-        status.differingMembers = Set(new.all + new.outvoted).sorted()
-        status.publish(outvoted: new.outvoted, local: handler.members.localID)
-        if status.isOutvoted, !wasOutvoted { logRefusal() }
-        if wasOutvoted, !status.isOutvoted { logger.info("serving keys again") }
-    }
-
-    private func logRefusal() {
-        logger.error(
-            "serving no keys until this member's data agrees with that of a majority",
-            metadata: ["see": "troubleshooting.md#this-member-is-outvoted"])
-    }
-
-    private func log(_ verdict: ComparisonVerdict, of readings: ComparisonReadings) {
-        for (name, result) in verdict.otherParts where result != .equal {
-            var metadata: Logger.Metadata = ["part": "\(name)", "index": "\(comparedIndex)"]
-            if case .differ(let wrong) = result { metadata["member-ids"] = "\(wrong)" }
-            logger.error("found data inconsistency beside the v3 keys", metadata: metadata)
+        handler.status.updateStanding {
+            $0.suspects = new.suspects
+            $0.outvoted = new.outvoted
+            $0.learners = members.filter(\.isLearner).map(\.id)
+            $0.voterCount = members.count - $0.learners.count
+            $0.isAuthEnabled = isAuthEnabled
         }
-        if verdict.authRevision != .equal {
-            let values = handler.members.list.compactMap { member in
-                readings.members.first { $0.id == member.id }?.authRevision
-                    .map { "\(member.name)=\($0)" }
+        logRefusals(since: before)
+    }
+
+    /// Logs the services that this member has begun or ceased to refuse.
+    private func logRefusals(since before: [Duty]) {
+        for (duty, name) in Duty.services {
+            if case .differs(let part)? = handler.status.refusal(of: duty) {
+                if before.contains(duty) { continue }
+                logger.error(
+                    "serving no \(name) until this member's data agrees with that of a majority",
+                    metadata: [
+                        "part": "\(part.rawValue)",
+                        "see": "troubleshooting.md#this-member-is-outvoted",
+                    ])
+            } else if before.contains(duty) {
+                logger.info("serving \(name) again")
             }
-            report(
-                differing.authRevision, "the auth revisions differ",
-                ["auth-revisions": "\(values.joined(separator: ","))"])
-        }
-        let revision: Logger.Metadata = ["revision": "\(readings.own.revision)"]
-        switch verdict.keys {
-        case .equal where verdict.agreesWithMajority:
-            logger.info("the keys agree with those of the majority", metadata: revision)
-        case .equal: break
-        case .undecided: report(differing.keys, "no majority shows which member is right", revision)
-        case .differ(let wrong) where wrong.contains(readings.local.id):
-            report(wrong, "this member differs from the majority", revision)
-        case .differ(let wrong): report(wrong, "other members differ from the majority", revision)
         }
     }
 
-    private func report(_ wrong: [MemberID], _ summary: String, _ details: Logger.Metadata) {
-        let names = wrong.compactMap { handler.members.member($0)?.name }
-        var metadata = details
-        metadata["member-ids"] = "\(wrong)"
-        metadata["members"] = "\(names.joined(separator: ","))"
-        metadata["recommended"] = isBesideEtcd ? Self.choicesBesideEtcd : Self.choices
+    private func log(
+        _ result: ComparisonVerdict.Result, in part: DataPart, _ readings: ComparisonReadings
+    ) {
+        let wrong: [MemberID] =
+            result == .undecided ? differing.suspects[part] ?? [] : result.minority
+        func name(_ id: MemberID) -> String { handler.members.member(id)?.name ?? "\(id)" }
+        var metadata: Logger.Metadata = [
+            "part": "\(part.rawValue)", "revision": "\(readings.own.revision)",
+            "member-ids": "\(wrong)", "members": "\(wrong.map(name).joined(separator: ","))",
+            "recommended": "\(isBesideEtcd ? DataPart.cureBesideEtcd : part.cure)",
+        ]
+        var summary: String =
+            result == .undecided
+            ? "no majority shows which member is right"
+            : wrong.contains(readings.local.id)
+                ? "this member differs from the majority" : "other members differ from the majority"
+        if part == .authRevision {
+            summary = "the auth revisions differ"
+            let values: [String] = readings.members.sorted { $0.id < $1.id }.compactMap { member in
+                member.authRevision.map { "\(name(member.id))=\($0)" }
+            }
+            metadata["auth-revisions"] = "\(values.joined(separator: ","))"
+        }
         logger.error("found data inconsistency; \(summary)", metadata: metadata)
     }
 }

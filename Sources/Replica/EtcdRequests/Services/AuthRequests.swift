@@ -44,7 +44,16 @@ package final class AuthRequests: Sendable {
     package func propose(
         _ kind: InternalRaftRequest.Kind, context: CallContext, address: ReplyAddress
     ) -> Result<RequestID, ServerError> {
-        proposer.propose(kind, context, address)
+        // After a revocation, the grant has the same effect in any order of the permissions.
+        if case .authRoleGrantPermission(let grant) = kind, let permission = grant.perm,
+            v3.auth.dependsOnOrder(grant), !v3.isMemoryFull
+        {
+            let revocation = AuthRoleRevokePermissionRequest(
+                role: grant.name, key: permission.key, rangeEnd: permission.rangeEnd)
+            let first = proposer.propose(.authRoleRevokePermission(revocation), context, nil)
+            if case .failure = first { return first }
+        }
+        return proposer.propose(kind, context, address)
     }
 
     /// Adds a user, after hashing the password on a background thread. Both the result and errors

@@ -177,10 +177,10 @@ package final class KVRequests: Sendable {
         }
     }
 
-    /// Returns an error if this member is outvoted, unless an administrator asks for its own data,
-    /// to find out which side is right.
+    /// Returns an error if this member serves no keys, unless an administrator asks for its own
+    /// data, to find out which side is right.
     private func refusal(isLocal: @autoclosure () -> Bool, _ context: CallContext) -> ServerError? {
-        guard replica.status.isOutvoted else { return nil }
-        return isLocal() && access.denial(.administrator, context) == nil ? nil : .outvoted
+        if replica.status.may(.serveKeys) { return nil }
+        return isLocal() && access.denial(.administrator, context) == nil ? nil : .dataDiffers
     }
 }

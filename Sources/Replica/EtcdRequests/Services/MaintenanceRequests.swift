@@ -48,7 +48,9 @@ package final class MaintenanceRequests: Sendable {
         response.raftTerm = status.term.rawValue
         response.isLearner = replica.members.isLocalLearner
         if status.leader == .none { response.errors.append(ServerError.noLeader.text) }
-        if status.isOutvoted { response.errors.append(ServerError.outvoted.text) }
+        if !status.may(.giveData) || !status.refusedServices.isEmpty {
+            response.errors.append(ServerError.dataDiffers.text)
+        }
         // The text form of the message. Until 3.6, it ends with a space.
         let end = settings.serverVersion < .etcd37 ? " " : ""
         for alarm in v3.alarms.list(.none) {
@@ -107,7 +109,7 @@ package final class MaintenanceRequests: Sendable {
         guard status.raftState == .leader else { return .notLeader }
         let target = MemberID(target)
         guard let member = replica.members.member(target), !member.isLearner,
-            !status.outvotedMembers.contains(target)
+            status.mayLead(target)
         else { return .badLeaderTransferee }
         proposer.transferLeadership(to: target)
         return nil

@@ -39,6 +39,15 @@ package final class V2Requests: Sendable {
         v2State.find(read.path, recursive: read.recursive)
     }
 
+    /// Whether all members are known to keep the bytes that are not UTF-8. A member that runs etcd
+    /// replaces them in its snapshots, also in those that it sends.
+    package var keepsAllBytes: Bool {
+        members.clusterRelease.hasV2KeysEntries
+            || members.list.allSatisfy {
+                $0.id == members.localID || peers.lineage(of: $0.id) != nil
+            }
+    }
+
     /// Why v2 writes are rejected; `nil` if they are not.
     package var writeError: ServerError? {
         if !v2State.isWritable { return v2State.status.writeError }
@@ -111,7 +120,7 @@ package final class V2Requests: Sendable {
     /// - Parameter resumes: whether to end the suspension. That needs a quorum of current copies,
     ///   because a write is durable only with the keys that it changes.
     private func shareCopy(resumes: Bool) {
-        if replica.status.isOutvoted { return }
+        guard replica.status.may(.giveData) else { return }
         let lacking = members.list.filter { member in
             guard case .stored(_, let isCurrent) = peers.v2Keys(of: member.id) else { return false }
             return !isCurrent && member.id != members.localID
@@ -200,15 +209,14 @@ package final class V2Requests: Sendable {
     }
 
     /// Returns the member with the best copy of the v2 keys. Returns `nil` if a member that has not
-    /// reported may have a better one, or if that member may not lead: a learner, or an outvoted
-    /// member.
+    /// reported may have a better one, or if that member may not lead.
     ///
     /// - Parameter own: the status of this member's copy, which is not current.
     private func bestCopy(_ own: V2KeysStatus) -> MemberID? {
-        let outvoted = replica.status.outvotedMembers
-        let mayLead = { (member: Member) in !member.isLearner && !outvoted.contains(member.id) }
+        let status = replica.status
+        let mayLead = { (member: Member) in !member.isLearner && status.mayLead(member.id) }
         var best = (id: members.localID, lastChange: own.lastChange)
-        var (canLead, isCertain) = (!replica.status.isOutvoted, true)
+        var (canLead, isCertain) = (status.may(.lead), true)
         let others = members.list.filter { $0.id != members.localID }
         // Of equal copies, the first one wins.
         for member in others.filter(mayLead) + others.filter({ !mayLead($0) }) {

@@ -15,14 +15,14 @@ extension Continuity {
     ///   - path: the database of the snapshot.
     ///   - saved: the v2 store of the snapshot; empty if it has none.
     ///   - v2Keys: the member's v2 store; `nil` if it is outdated, or ahead of the snapshot.
-    ///   - isOutvoted: whether a majority contradicts the member. That counts unless its database
-    ///     is a copy, as it is after the first snapshot.
+    ///   - isContradicted: whether a majority contradicts the member. That counts unless its
+    ///     database is a copy, as it is after the first snapshot.
     package init(
         ofDatabase path: String, saved: LongBytes, after own: Backend, v2Keys: V2Image?,
-        isOutvoted: Bool
+        isContradicted: Bool
     ) throws(BackendError) {
         let ours = LineageRecord(in: own)
-        if isOutvoted, !ours.isCopy {
+        if isContradicted, !ours.isCopy {
             self = .refuted("the data of this member differed from the majority")
             return
         }

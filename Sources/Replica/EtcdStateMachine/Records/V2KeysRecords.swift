@@ -128,7 +128,7 @@ package struct V2KeysRecords {
         next = (
             V2KeysHeader(
                 status: copy.status, image: header.image.next, changes: header.changes.next),
-            copy.image.parts(bytes: chunkBytes, isExact: true)
+            copy.image.parts(bytes: chunkBytes)
         )
     }
 

@@ -24,7 +24,7 @@ package enum ServerError: Error, Sendable, Hashable {
     /// A read has met corruption in the database of this member.
     case corrupted
     /// A majority contradicts the data of this member. The request has not been executed.
-    case outvoted
+    case dataDiffers
     case memberIDExists
     case memberIDRemoved(UInt64)
     case memberNotFound(UInt64)
@@ -90,7 +90,7 @@ package enum ServerError: Error, Sendable, Hashable {
         case .noSpace: "etcdserver: no space"
         case .corrupt: "etcdserver: corrupt cluster"
         case .corrupted: "etcdserver: the database of this member is corrupted; use another member"
-        case .outvoted:
+        case .dataDiffers:
             "etcdserver: the data of this member differs from the majority; use another member"
         case .memberIDExists: "membership: ID exists"
         case .memberIDRemoved: "membership: ID removed"

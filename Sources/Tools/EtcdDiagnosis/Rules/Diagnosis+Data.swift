@@ -1,6 +1,7 @@
 //  Rules about the database: alarms, data inconsistency, corruption and space.
 
 import EtcdMVCC
+import EtcdMembership
 import EtcdProto
 import EtcdToolSupport
 import RuntimeCore
@@ -53,8 +54,8 @@ extension Diagnosis {
     }
 
     /// Reports members whose keys differ at the same revision, or whose revisions differ after the
-    /// same entries. The console and large databases provide no hashes; in that case the rule
-    /// reports the result of the members' own comparison.
+    /// same entries. For the other parts, and without hashes, as in the console and for large
+    /// databases, the rule reports the result of the members' own comparison.
     static let contents: Rule = { measured in
         // The sides of a split cluster differ anyway, and neither can repair the other.
         guard splitMembership(measured).isEmpty else { return [] }
@@ -64,31 +65,28 @@ extension Diagnosis {
                 + group.map { "\($0.title) \($0.hash?.hash ?? 0)" }.joined(separator: ", ")
             switch result {
             case .equal: return nil
-            case .differ(let wrong): return difference(of: wrong, "keys", evidence, measured)
-            case .undecided: return difference(of: [], "keys", evidence, measured)
+            case .differ(let wrong): return difference(of: wrong, .keys, evidence, measured)
+            case .undecided: return difference(of: [], .keys, evidence, measured)
             }
         }
-        if !found.isEmpty { return found }
         // The metrics of etcd 3.3 may lack the revision. Status was called before them, and HashKV
         // after them.
-        let keys = difference(in: "etcd_debugging_mvcc_current_revision", "keys", measured) {
+        let keys = difference(in: "etcd_debugging_mvcc_current_revision", .keys, measured) {
             $0.status?.header?.revision == $0.hash?.header?.revision
                 ? $0.hash?.header?.revision : nil
         }
-        if let finding = keys
-            ?? difference(in: "etcd_debugging_auth_revision", "auth revisions", measured)
-        {
-            return [finding]
-        }
-        let reported = measured.members.compactMap(\.metrics?.latest.differingMembers)
-        guard let ids = reported.first(where: { !$0.isEmpty }) else { return [] }
+        let auth = difference(in: "etcd_debugging_auth_revision", .authRevision, measured)
+        let reports = measured.members.compactMap(\.metrics?.latest.differingMembers)
         let voters = measured.members.filter { !$0.isLearner }
-        let hasMajority = 2 * voters.count { !ids.contains($0.id) } > voters.count
-        let evidence =
-            "etcd_swift_hash_mismatch is 1 for \(ids.map(measured.title).joined(separator: ", "))"
-        return [
-            difference(of: hasMajority ? ids : [], "keys, leases or users", evidence, measured)
-        ]
+        return DataPart.allCases.flatMap { part -> [Finding] in
+            if part == .keys, !found.isEmpty { return found }
+            if let finding = [.keys: keys, .authRevision: auth][part] ?? nil { return [finding] }
+            guard let ids = reports.compactMap({ $0[part] }).first else { return [] }
+            let hasMajority = 2 * voters.count { !ids.contains($0.id) } > voters.count
+            let titles = ids.map(measured.title).joined(separator: ", ")
+            let evidence = "etcd_swift_part_mismatch is 1 for \(titles)"
+            return [difference(of: hasMajority ? ids : [], part, evidence, measured)]
+        }
     }
 
     /// Compares a revision among the members at which it has stayed the same between the two
@@ -96,7 +94,7 @@ extension Diagnosis {
     ///
     /// - Parameter substitute: returns the unchanged revision of a member without that metric.
     private static func difference(
-        in metric: String, _ subject: String, _ measured: Measurements,
+        in metric: String, _ part: DataPart, _ measured: Measurements,
         substitute: (Measurements.Member) -> Int64? = { _ in nil }
     )
         -> Finding?
@@ -120,8 +118,8 @@ extension Diagnosis {
         let evidence = "after the same entries, \(metric) is " + values.joined(separator: ", ")
         switch comparison.result {
         case .equal: return nil
-        case .differ(let wrong): return difference(of: wrong, subject, evidence, measured)
-        case .undecided: return difference(of: [], subject, evidence, measured)
+        case .differ(let wrong): return difference(of: wrong, part, evidence, measured)
+        case .undecided: return difference(of: [], part, evidence, measured)
         }
     }
 
@@ -130,31 +128,29 @@ extension Diagnosis {
     /// - Parameter minority: the members that differ from the majority; empty if no majority
     ///   agrees.
     private static func difference(
-        of minority: [UInt64], _ subject: String, _ evidence: String, _ measured: Measurements
+        of minority: [UInt64], _ part: DataPart, _ evidence: String, _ measured: Measurements
     ) -> Finding {
         let titles = minority.map(measured.title).joined(separator: ", ")
+        let subject: String =
+            switch part {
+            case .authentication: "settings of authentication"
+            case .authRevision: "auth revisions"
+            default: part.rawValue
+            }
         let summary =
             minority.isEmpty
             ? "members have different \(subject), and no majority agrees"
             : "the \(subject) of \(titles) differ from those of the majority"
-        // A leader that runs etcd may let a member that rejoins replay the Raft log, and differ
-        // again. `KeyComparison` gives the same two pieces of advice.
         if measured.responding.contains(where: \.runsEtcd) {
             return Finding(
                 .problem, "contents-differ", summary, evidence: evidence,
-                step: "further writes may reach only some members; follow "
-                    + "migration.md#members-have-diverged now",
-                next: .client("member list"))
+                step: DataPart.cureBesideEtcd, next: .client("member list"))
         }
         return Finding(
-            .problem, "contents-differ", summary, evidence: evidence,
-            step: "read your keys from each member with --consistency=s, because the "
-                + "majority may be wrong. The commands below need stopped members, and "
-                + "discard the keys of one side; first see "
-                + "repair.md#members-with-different-keys",
+            .problem, "contents-differ", summary, evidence: evidence, step: part.cure,
             next: .host(
                 "etcd-swift recover --from peers --data-dir DIRECTORY",
-                member: "each member with wrong keys", topic: .offlineTool),
+                member: "each member with wrong \(subject)", topic: .offlineTool),
             .host(
                 "etcd-swift recover --data-dir DIRECTORY", member: "the member to keep",
                 topic: .offlineTool))

@@ -37,20 +37,36 @@ struct ComparisonReadingsTests {
     @Test("another auth revision is reported until that member has been compared again")
     func authRevisions() {
         let found = judge([member(2, auth: 1), member(3, auth: 2)])
-        #expect(found.differing.all == [3] && !found.agreesWithMajority)
+        #expect(found.differing.suspects == [.authRevision: [3]] && !found.agreesWithMajority)
         let absent = judge([member(2, auth: 1), MemberReading(id: 3)], after: found)
-        #expect(absent.differing.all == [3] && !absent.agreesWithMajority)
+        #expect(absent.differing.suspects == [.authRevision: [3]] && !absent.agreesWithMajority)
         let repaired = judge([member(2, auth: 1), member(3, auth: 1)], after: absent)
-        #expect(repaired.differing.all.isEmpty && repaired.agreesWithMajority)
+        #expect(repaired.differing.isEmpty && repaired.agreesWithMajority)
     }
 
     @Test("without a majority, all members that have responded are reported")
     func undecided() {
         let auth = judge([member(2, auth: 2), MemberReading(id: 3)])
-        #expect(auth.differing.authRevision == [1, 2])
+        #expect(auth.differing.suspects[.authRevision] == [1, 2])
         let ahead = MemberReading(id: 2, revisions: PeerRevisions(applied: 10, keys: 9, auth: nil))
         let keys = judge([ahead, MemberReading(id: 3)])
-        #expect(keys.differing.keys == [1, 2] && !keys.confirmsCopy)
+        #expect(keys.differing.suspects[.keys] == [1, 2] && !keys.confirmsCopy)
+    }
+
+    @Test("a copy is not confirmed while it only repeats the users of its source")
+    func copyOfUsers() {
+        func member(_ id: MemberID, users: UInt32, isOfCopy: Bool = false) -> MemberReading {
+            var hash = own
+            hash.parts[DataPart.users.field] = users
+            hash.isOfCopy = isOfCopy
+            return MemberReading(id: id, hash: hash, isComparable: true)
+        }
+        let verdict = ComparisonReadings(
+            local: member(1, users: 1, isOfCopy: true),
+            peers: [member(2, users: 1), member(3, users: 2)],
+            own: own, hashedIndex: 10, currentRevision: 5, isAmbiguous: false
+        ).verdict(after: DifferingMembers())
+        #expect(!verdict.confirmsCopy && verdict.differing.outvoted.isEmpty)
     }
 
     @Test("a status counts if the metrics of etcd lack the revision")
@@ -58,7 +74,7 @@ struct ComparisonReadingsTests {
         let ahead = MemberReading(
             id: 3, status: PeerRevisions(applied: 10, keys: 9, auth: nil),
             revisions: PeerRevisions(applied: 10, keys: nil, auth: nil))
-        #expect(judge([member(2, auth: 1), ahead]).differing.keys == [3])
+        #expect(judge([member(2, auth: 1), ahead]).differing.suspects[.keys] == [3])
     }
 
     @Test("the status of a peer that may not have applied a disputed entry does not verify it")

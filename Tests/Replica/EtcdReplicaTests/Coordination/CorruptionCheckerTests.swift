@@ -66,10 +66,10 @@ struct CorruptionCheckerTests {
     private let cluster = Member.voters(3)
 
     private func checkAtStart(_ hashes: inout ScriptedHashes, among known: [Member])
-        -> InitialCorruptionCheck.Outcome?
+        -> KeyComparison.Outcome?
     {
-        var check = InitialCorruptionCheck(
-            among: known, handler: ReplicaFixture().handler, logger: log.logger)
+        var check = KeyComparison(
+            atStartupAmong: known, handler: ReplicaFixture().handler, logger: log.logger)
         return hashes.run(&check)
     }
 
@@ -79,10 +79,12 @@ struct CorruptionCheckerTests {
     {
         let fixture = ReplicaFixture(members: known)
         fixture.follow(leader)
-        var checker = CorruptionChecker(
-            periodMilliseconds: 1_000, handler: fixture.handler, logger: log.logger)
+        var checker = KeyComparison(
+            periodMilliseconds: 0, checks: CorruptionChecks(periodMilliseconds: 1_000),
+            handler: fixture.handler, logger: log.logger)
         for _ in 0..<2 { hashes.run(&checker) }
         #expect(checker.wakeAt == hashes.now.advanced(byMilliseconds: 1_000))
+        #expect(fixture.replica.status.refusedServices.isEmpty)
         return alarms(of: fixture)
     }
 
@@ -102,12 +104,17 @@ struct CorruptionCheckerTests {
             header: ResponseHeader(revision: revision), hash: hash, compactRevision: compacted)
     }
 
+    /// A hash at the revision of the fixture's store.
+    private static func latest(_ value: UInt32, at revision: Int64 = 1) -> HashKVResponse {
+        hash(value, compacted: -1, at: revision)
+    }
+
     private static let starts: [([MemberID: HashKVResponse], Bool, String)] = [
-        ([2: hash(7), 3: hash(7)], false, "initial corruption checking passed"),
-        ([3: hash(7)], false, "initial corruption checking passed"),
-        ([2: hash(7), 3: hash(8)], false, "other members differ from the majority"),
-        ([2: hash(8), 3: hash(8)], true, "a majority has another hash"),
-        ([2: hash(8)], true, "no majority shows which is right"),
+        ([2: latest(7), 3: latest(7, at: 9)], false, "initial corruption checking passed"),
+        ([3: latest(7)], false, "initial corruption checking passed"),
+        ([2: latest(7), 3: latest(8)], false, "other members differ from the majority"),
+        ([2: latest(8), 3: latest(8)], true, "a majority has another hash"),
+        ([2: latest(8)], true, "no majority shows which is right"),
         ([2: hash(8, compacted: 2)], false, "initial corruption check incomplete"),
         ([:], false, "initial corruption check incomplete"),
     ]
@@ -115,10 +122,10 @@ struct CorruptionCheckerTests {
     @Test(
         "at startup, a member compares its hash with that of each known member", arguments: starts)
     func start(others: [MemberID: HashKVResponse], isRejected: Bool, text: String) throws {
-        var hashes = ScriptedHashes(own: [Self.hash(7)], others: others)
+        var hashes = ScriptedHashes(own: [Self.latest(7)], others: others)
         switch try #require(checkAtStart(&hashes, among: cluster)) {
-        case .success: #expect(!isRejected && log.count(containing: text) == 1)
-        case .failure(let error): #expect(isRejected && "\(error)".contains(text))
+        case .mayStart: #expect(!isRejected && log.count(containing: text) == 1)
+        case .mustNotStart(let reason): #expect(isRejected && reason.contains(text))
         }
         #expect(hashes.requested == [2, 3])
         // The timeout of a peer grows with the time of the local hash.
@@ -126,11 +133,11 @@ struct CorruptionCheckerTests {
     }
 
     @Test("a single member passes the check, and without members it is incomplete")
-    func alone() throws {
+    func alone() {
         var hashes = ScriptedHashes(own: [Self.hash(7)], others: [:])
-        try checkAtStart(&hashes, among: [cluster[0]])?.get()
+        #expect(checkAtStart(&hashes, among: [cluster[0]]) == .mayStart)
         #expect(log.count(containing: "initial corruption checking passed") == 1)
-        try checkAtStart(&hashes, among: [])?.get()
+        #expect(checkAtStart(&hashes, among: []) == .mayStart)
         #expect(log.count(containing: "initial corruption check incomplete") == 1)
     }
 
@@ -138,46 +145,37 @@ struct CorruptionCheckerTests {
     func noOwnHash() {
         var hashes = ScriptedHashes(own: [], others: [2: Self.hash(7)])
         let outcome = checkAtStart(&hashes, among: cluster)
-        #expect(throws: InitialCorruptionCheck.Failure.self) { try outcome?.get() }
+        #expect("\(outcome ?? .mayStart)".contains("cannot compute the hash"))
         #expect(check(&hashes, among: cluster).isEmpty)
         #expect(log.count(containing: "failed to get own hash kv") == 2)
         #expect(hashes.requested.isEmpty)
     }
 
     private static let rounds: [([MemberID: HashKVResponse], [MemberID])] = [
-        ([2: hash(7), 3: hash(7)], []),
-        ([2: hash(7), 3: hash(8)], [3]),
-        ([2: hash(8), 3: hash(8)], [1]),
-        ([2: hash(7), 3: hash(7, at: 6)], [3]),
+        ([2: latest(7), 3: latest(7)], []),
+        ([2: latest(7), 3: latest(8)], [3]),
+        ([2: latest(8), 3: latest(8)], [1]),
+        ([2: latest(7), 3: latest(7, at: 6)], [3]),
         // The leader has lost revisions that both followers have.
-        ([2: hash(7, at: 6), 3: hash(9, compacted: 2)], [1]),
-        ([2: hash(8)], [.none]),
-        ([2: hash(8), 3: hash(9)], [.none]),
+        ([2: latest(7, at: 6), 3: latest(7, at: 7)], [1]),
+        ([2: latest(8)], [.none]),
+        ([2: latest(8), 3: latest(9)], [.none]),
     ]
 
     @Test("a leader raises the alarm for members that differ from the majority", arguments: rounds)
     func periodic(others: [MemberID: HashKVResponse], alarms: [MemberID]) {
-        var hashes = ScriptedHashes(own: [Self.hash(7)], others: others)
+        var hashes = ScriptedHashes(own: [Self.latest(7)], others: others)
         #expect(check(&hashes, among: cluster) == alarms)
     }
 
     @Test("a peer may report the equivalent hash, but no other", arguments: [8, 9] as [UInt32])
     func equivalent(hash: UInt32) {
-        let same = HashKVResponse(header: ResponseHeader(revision: 5), hash: 7, compactRevision: 2)
+        let same = Self.latest(7)
         var (own, other) = (same, same)
         own.equivalentHash = 8
         other.hash = hash
         var hashes = ScriptedHashes(own: [own], others: [2: same, 3: other])
         #expect(check(&hashes, among: cluster) == (hash == 8 ? [] : [3]))
-    }
-
-    @Test("a peer may be ahead up to the leader's second hash, and a revision keeps its hash")
-    func secondHash() {
-        let others: [MemberID: HashKVResponse] = [2: Self.hash(7), 3: Self.hash(7, at: 6)]
-        var hashes = ScriptedHashes(own: [Self.hash(7), Self.hash(9, at: 6)], others: others)
-        #expect(check(&hashes, among: cluster).isEmpty)
-        hashes = ScriptedHashes(own: [Self.hash(7), Self.hash(9)], others: others)
-        #expect(check(&hashes, among: cluster) == [1])
     }
 
     @Test("a follower, and a leader whose barrier fails, raise no alarm")
@@ -187,7 +185,7 @@ struct CorruptionCheckerTests {
             as [(MemberID, [Reply])]
         {
             var hashes = ScriptedHashes(
-                own: [Self.hash(7)], others: [2: Self.hash(7, at: 6)], barriers: barriers)
+                own: [Self.latest(7)], others: [2: Self.latest(7, at: 6)], barriers: barriers)
             #expect(check(&hashes, among: cluster, leader: leader).isEmpty)
         }
     }
@@ -197,8 +195,8 @@ struct CorruptionCheckerTests {
         var learners = [4, 5].map { Member(id: MemberID($0), peerURLs: ["http://\($0):1"]) }
         for place in learners.indices { learners[place].isLearner = true }
         var hashes = ScriptedHashes(
-            own: [Self.hash(7)],
-            others: [2: Self.hash(8), 3: Self.hash(8), 4: Self.hash(7), 5: Self.hash(7)])
+            own: [Self.latest(7)],
+            others: [2: Self.latest(8), 3: Self.latest(8), 4: Self.latest(7), 5: Self.latest(7)])
         #expect(check(&hashes, among: cluster + learners) == [1, 4, 5])
     }
 
@@ -215,7 +213,7 @@ struct CorruptionCheckerTests {
             while round.requested.isEmpty { round.run(&check) }
         }
         #expect(alarms(of: fixture).isEmpty && fixture.replica.status.corruption == nil)
-        return fixture.replica.status.differingMembers
+        return fixture.replica.status.standing.differingMembers()
     }
 
     @Test("a data inconsistency is reported until it ends, and never counts as corruption")
@@ -325,7 +323,8 @@ struct CorruptionCheckerTests {
         connectivity.set(3, early.now)
         var late = ScriptedHashes(own: [own], others: [2: own, 3: other])
         late.run(&check)
-        #expect(late.requested == [2, 3] && fixture.replica.status.differingMembers == [3])
+        #expect(
+            late.requested == [2, 3] && fixture.replica.status.standing.differingMembers() == [3])
     }
 
     @Test("differences in users, leases or v2 keys are reported, and do not count as corruption")
@@ -333,17 +332,19 @@ struct CorruptionCheckerTests {
         func hash(users: UInt32?) -> HashKVResponse {
             var hash = Self.hash(7, at: 1)
             hash.parts["leases"] = 1
-            hash.parts["users"] = users
+            hash.parts[DataPart.users.field] = users
             return hash
         }
         // etcd reports no hashes for these parts.
         let equal = ScriptedHashes(
             own: [hash(users: 1)], others: [2: hash(users: 1), 3: hash(users: nil)])
-        #expect(differing([equal]).isEmpty && log.count(containing: "beside the v3 keys") == 0)
+        #expect(
+            differing([equal]).isEmpty && log.count(containing: "found data inconsistency") == 0)
         let other = ScriptedHashes(
             own: [hash(users: 1)], others: [2: hash(users: 2), 3: hash(users: 2)])
         #expect(
-            differing([other, other]) == [1] && log.count(containing: "beside the v3 keys") == 2)
+            differing([other, other]) == [1]
+                && log.count(containing: "found data inconsistency") == 2)
     }
 
     @Test("a member reads its keys once for a comparison, and again for the next one")
@@ -360,9 +361,7 @@ struct CorruptionCheckerTests {
             }.parts
         }
         views.comparisons.add(ComparisonPoint(at: 5, fixture.v3, v2State))
-        for bucket in [Lessor.bucket, AuthStore.users] {
-            fixture.v3.backend.put(bucket, key: Bytes("12345678"), value: .empty)
-        }
+        fixture.v3.backend.put(Lessor.bucket, key: Bytes("12345678"), value: .empty)
         _ = try v2State.change { store throws(V2Error) in
             try store.create(
                 Bytes("/1/a"), isDirectory: false, value: Bytes("b"), unique: false,
@@ -374,47 +373,38 @@ struct CorruptionCheckerTests {
         let first = try parts(ofComparison: 5)
         #expect(try parts(ofComparison: 5) == first && reads == 1)
         let second = try parts(ofComparison: 7)
-        #expect(reads == 2 && second.count == 4 && second.allSatisfy { first[$0.key] != $0.value })
+        #expect(reads == 2 && second.count == 5)
+        #expect(second.filter { first[$0.key] == $0.value }.map(\.key) == ["authentication"])
         #expect(try parts(ofComparison: 0).isEmpty && reads == 3)
     }
 
-    private static let comparisons: [([MemberID: HashKVResponse], Int64, [MemberID], String)] = [
-        ([2: hash(7), 3: hash(7)], 30, [], "successfully checked hash on whole cluster"),
-        ([2: hash(7), 3: hash(8)], 10, [3], "Detected compaction hash mismatch"),
-        ([2: hash(8), 3: hash(8)], 10, [1], "Detected compaction hash mismatch"),
+    private static let comparisons: [([MemberID: UInt32], [MemberID], String)] = [
+        ([2: 7, 3: 7], [], "successfully checked hash on whole cluster"),
+        ([2: 7, 3: 8], [3], "Detected compaction hash mismatch"),
+        ([2: 8, 3: 8], [1], "Detected compaction hash mismatch"),
         // Without a majority, the alarm names no member.
-        ([2: hash(8)], 10, [.none], "Detected compaction hash mismatch"),
-        // A peer with another compaction, or without a response, does not count.
-        ([2: hash(7), 3: hash(8, compacted: 2)], 10, [], "was not able to check all peers"),
-        ([2: hash(7)], 10, [], "was not able to check all peers"),
+        ([2: 8], [.none], "Detected compaction hash mismatch"),
+        ([2: 7], [], "was not able to check all peers"),
     ]
 
-    @Test("compactions are compared back to the last equal one", arguments: comparisons)
-    func compactions(
-        others: [MemberID: HashKVResponse], checked: Int64, alarms: [MemberID], text: String
-    ) {
-        let fixture = ReplicaFixture(members: cluster)
-        fixture.follow(1)
-        func compact(at revision: Int64) {
-            let hashes = fixture.handler.v3.reader.compactionHashes
-            let hash = CompactionHash(hash: 7, revision: revision, compactRevision: 1)
-            #expect(hashes.add(hash, replacements: hashes.replacements))
-        }
-        var checker = CompactionHashChecker(
-            periodMilliseconds: 1_000, handler: fixture.handler, logger: log.logger)
-        compact(at: 10)
-        var hashes = ScriptedHashes(own: [], others: [2: Self.hash(7), 3: Self.hash(7)])
+    @Test("a compaction is compared until all members have agreed", arguments: comparisons)
+    func compactions(others: [MemberID: UInt32], alarms: [MemberID], text: String) {
+        var member = V2Member(members: cluster)
+        member.fixture.follow(1)
+        var checker = KeyComparison(
+            periodMilliseconds: 0, checks: CorruptionChecks(compactionMilliseconds: 1_000),
+            handler: member.fixture.handler, logger: log.logger)
+        var hashes = ScriptedHashes(
+            own: [Self.hash(7, compacted: 2, at: 2)],
+            others: others.mapValues { Self.hash($0, compacted: 2, at: 2) })
+        hashes.barriers += hashes.barriers
         for _ in 0..<2 { hashes.run(&checker) }
-        #expect(hashes.requested == [2, 3] && checker.checked == 10)
-        let before = log.count(containing: text)
+        #expect(hashes.requested.isEmpty && log.count(containing: "finished compaction hash") == 1)
 
-        for revision: Int64 in [20, 30] { compact(at: revision) }
-        hashes = ScriptedHashes(own: [], others: others)
+        member.apply(.put(PutRequest(key: Bytes("a"))), .compaction(CompactionRequest(revision: 2)))
         hashes.run(&checker)
-        #expect(checker.checked == checked)
-        #expect(self.alarms(of: fixture) == alarms)
-        #expect(log.count(containing: text) > before)
-        let isSilent = checked == 10 && alarms.isEmpty
-        #expect(hashes.requested == (isSilent ? [2, 3, 2, 3] : [2, 3]))
+        #expect(self.alarms(of: member.fixture) == alarms && log.count(containing: text) > 0)
+        hashes.run(&checker)
+        #expect(hashes.requested == (others == [2: 7, 3: 7] ? [2, 3] : [2, 3, 2, 3]))
     }
 }

@@ -209,13 +209,13 @@ private struct DisputeTests {
         let hash = HashKVResponse(header: ResponseHeader(revision: 3), hash: 7, compactRevision: -1)
         var round = ScriptedHashes(own: [hash], others: [2: hash, 3: hash])
         for _ in 0..<2 { round.run(&check) }
-        #expect(round.requested == [2, 3] && handler.status.differingMembers.isEmpty)
+        #expect(round.requested == [2, 3] && handler.status.standing.differingMembers().isEmpty)
         round.barriers = [.barrier, .barrier]
         for id: MemberID in [2, 3] {
             round.revisions[id] = PeerRevisions(applied: 99, keys: 5, auth: nil)
         }
         for _ in 0..<5 { round.run(&check) }
-        #expect(handler.status.differingMembers == [1])
+        #expect(handler.status.standing.differingMembers() == [1])
     }
 
     @Test("NOSPACE stops nested puts at apply from 3.7 on", arguments: ["3.6.0": 3, "3.7.0": 2])
@@ -256,7 +256,7 @@ private struct DisputeTests {
         second.barriers = [.barrier, .barrier]
         for _ in 0..<5 { second.run(&check) }
         let unverified = handler.v3.disputes.unverified.withLock { $0.map(\.peer) }
-        return "differing \(handler.status.differingMembers), unverified \(unverified)"
+        return "differing \(handler.status.standing.differingMembers()), unverified \(unverified)"
     }
 
     @Test("a disputed entry starts a comparison, which reports peers that it cannot verify")

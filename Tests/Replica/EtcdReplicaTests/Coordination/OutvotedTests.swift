@@ -1,5 +1,6 @@
 //  When a comparison makes a member stop serving keys, and when it serves again.
 
+import EtcdAuth
 import EtcdMembership
 import EtcdProto
 import Raft
@@ -12,6 +13,10 @@ import Testing
 @testable import EtcdRequests
 @testable import EtcdStateMachine
 
+extension ReplicaFixture {
+    fileprivate var refused: [Duty] { replica.status.refusedServices }
+}
+
 @Suite("Outvoted members", .oneAtATime)
 struct OutvotedTests {
     private static func hash(_ keys: UInt32, v2: UInt32 = 1, isOfCopy: Bool = false)
@@ -21,7 +26,7 @@ struct OutvotedTests {
         hash.header = ResponseHeader(revision: 1)
         hash.hash = keys
         hash.compactRevision = -1
-        hash.parts["v2 keys"] = v2
+        hash.parts[DataPart.v2Keys.field] = v2
         hash.isOfCopy = isOfCopy
         return hash
     }
@@ -47,28 +52,62 @@ struct OutvotedTests {
 
     @Test("only a majority of original databases outvotes a member")
     func evidence() {
-        #expect(compare([2: other, 3: other]).replica.status.isOutvoted)
-        #expect(
-            compare([2: Self.hash(7, v2: 2), 3: Self.hash(7, v2: 2)]).replica.status.isOutvoted)
+        #expect(compare([2: other, 3: other]).refused == [.serveKeys, .serveLeases])
+        #expect(compare([2: Self.hash(7, v2: 2), 3: Self.hash(7, v2: 2)]).refused == [.serveV2])
         let doubts: [[MemberID: HashKVResponse]] = [
             [:], [2: other], [2: other, 3: Self.hash(9)],
             [2: other, 3: Self.hash(8, isOfCopy: true)],
             [2: Self.hash(7, v2: 2), 3: Self.hash(7, v2: 2, isOfCopy: true)],
         ]
         for responses in doubts {
-            #expect(compare(responses).replica.status.outvotedMembers.isEmpty)
+            #expect(compare(responses).replica.status.standing.outvoted.isEmpty)
         }
-        #expect(!compare([2: other, 3: other], voters: 5).replica.status.isOutvoted)
+        #expect(compare([2: other, 3: other], voters: 5).refused.isEmpty)
     }
 
     @Test("a member stays outvoted until a majority agrees with it")
     func end() {
         let lost: [MemberID: HashKVResponse] = [2: other, 3: other]
-        for unclear in [[:], [2: other], [2: Self.hash(7, v2: 2)]] as [[MemberID: HashKVResponse]] {
-            #expect(compare(lost, unclear).replica.status.isOutvoted)
+        for unclear in [[:], [2: other]] as [[MemberID: HashKVResponse]] {
+            #expect(compare(lost, unclear).refused.contains(.serveKeys))
         }
-        #expect(!compare(lost, [2: same]).replica.status.isOutvoted)
-        #expect(compare(lost, [2: same, 3: other]).replica.status.outvotedMembers == [3])
+        #expect(compare(lost, [2: same]).refused.isEmpty)
+        #expect(compare(lost, [2: Self.hash(7, v2: 2)]).refused.isEmpty)
+        #expect(
+            compare(lost, [2: same, 3: other]).replica.status.standing.outvoted == [.keys: [3]])
+    }
+
+    @Test("a grant that depends on the order of permissions follows a revocation")
+    func narrowingGrant() throws {
+        var member = V2Member()
+        func grant(_ kind: Permission.Kind, _ key: String, _ end: String)
+            -> InternalRaftRequest.Kind
+        {
+            let permission = Permission(permType: kind, key: Bytes(key), rangeEnd: Bytes(end))
+            return .authRoleGrantPermission(
+                AuthRoleGrantPermissionRequest(name: "r", perm: permission))
+        }
+        func proposals(_ kind: InternalRaftRequest.Kind) throws -> [InternalRaftRequest.Kind] {
+            let fixture = member.fixture
+            _ = try fixture.handler.auth.propose(
+                kind, context: CallContext(), address: fixture.address()
+            ).get()
+            return fixture.takeProposals()
+        }
+        member.fixture.follow(1)
+        member.apply(.authRoleAdd(AuthRoleAddRequest(name: "r")))
+        for key in ["a", "b", "c"] { member.apply(grant(.read, key, "z"), grant(.write, key, "")) }
+        #expect(try proposals(grant(.read, "a", "")).count == 1)
+        member.apply(grant(.write, "d", ""))
+        for harmless in [grant(.readwrite, "a", ""), grant(.write, "a", ""), grant(.read, "d", "")]
+        {
+            #expect(try proposals(harmless).count == 1)
+        }
+        for kind in try proposals(grant(.read, "a", "")) { member.apply(kind) }
+        let ofKey = try member.fixture.v3.auth.permissions(of: "r").filter {
+            $0.key == Bytes("a") && $0.rangeEnd.isEmpty
+        }
+        #expect(ofKey.map(\.permType) == [.read])
     }
 
     @Test("the backups of an outvoted member are suspect, also while it is down")

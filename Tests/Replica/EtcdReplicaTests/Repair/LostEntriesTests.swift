@@ -15,7 +15,8 @@ struct LostEntriesTests {
         let bench = ConsensusBench()
         #expect(bench.receive(Message(.heartbeat, from: 2, term: 2, commit: 50)).sent.isEmpty)
         #expect(
-            bench.status.hasLostEntries && bench.status.abstains && bench.status.corruption == nil)
+            bench.status.hasLostEntries && !bench.status.may(.vote)
+                && bench.status.corruption == nil)
         for _ in 0..<40 { bench.tick() }
         #expect(bench.status.leader == .none && !bench.status.hasLostEntries)
         let vote = Message(.vote, from: 3, term: 9, logTerm: 8, index: 60)
@@ -29,7 +30,7 @@ struct LostEntriesTests {
             Message(.append, from: 3, term: 3, logTerm: 1, index: 1, entries: entries, commit: 50))
         for _ in 0..<40 { bench.tick() }
         #expect(bench.status.committed == 50 && bench.receive(vote).sent.isEmpty)
-        bench.status.abstains = false
+        bench.status.updateStanding { $0.abstains = false }
         #expect(bench.receive(vote).sent.map(\.reject) == [false])
     }
 
@@ -39,7 +40,7 @@ struct LostEntriesTests {
         let entries = (2...9).map { Entry(term: 2, index: LogIndex($0)) }
         bench.receive(
             Message(.append, from: 2, term: 2, logTerm: 1, index: 1, entries: entries, commit: 4))
-        bench.status.abstains = true
+        bench.status.updateStanding { $0.abstains = true }
         bench.receive(Message(.heartbeat, from: 3, term: 3, commit: 7))
         #expect(bench.status.committed == 4)
         bench.receive(Message(.append, from: 3, term: 3, logTerm: 3, index: 7, commit: 20))

@@ -43,7 +43,6 @@ extension SimulatedMember {
 }
 
 extension SimulatedCluster {
-    private static let pollNanoseconds: UInt64 = 100_000_000
     private static let occurrences: [(message: String, Occurrence)] = [
         ("rebuilding the database", .rebuiltDatabase),
         ("replaced the corrupted database", .fetchedDatabase),
@@ -82,13 +81,8 @@ extension SimulatedCluster {
         try admit(member, Admission(start.local, stopping: reason), isStopping: true)
     }
 
-    func acceptClients(on member: SimulatedMember) {
-        guard let local = member.start?.local else { return }
-        if local.hasFormerRole {
-            operatorChecks?.noteServing(member)
-            return local.noteServing()
-        }
-        host(member).after(Self.pollNanoseconds) { [unowned self] in acceptClients(on: member) }
+    func acceptClients(on member: SimulatedMember) throws {
+        if let local = member.start?.local { try admit(member, Admission(serving: local)) }
     }
 
     // MARK: the procedure
@@ -103,6 +97,10 @@ extension SimulatedCluster {
         } done: { [unowned self] outcome in
             switch outcome {
             case .startRoles: try startRoles(of: member, start)
+            case .serve:
+                try lastChecks?.checkService(of: member)
+                operatorChecks?.noteServing(member)
+                start.local.noteServing()
             case .stop(let reason) where member.isRunning && !isStopping:
                 try stopRoles(of: member, reason)
             case .stop(let reason): try end(member, start, because: reason)
@@ -168,6 +166,8 @@ extension SimulatedCluster {
                 try respond(.hashes($0))
             }
         case .discover: preconditionFailure("no machine uses discovery")
+        case .listStore, .reportLoss, .changeAuth:
+            lastChecks?.perform(query, of: member, in: host, respond)
         case .resolve: try respond(.resolved { $0 == $1 })
         case .checkRelease: try respond(.done)
         case .checkLogin(let urls):
@@ -213,7 +213,8 @@ extension SimulatedCluster {
             return .opened(
                 OpenedMember(
                     process.replica, summary: summary, handler: process.handler,
-                    peers: process.connectivity, timeline: nil))
+                    peers: process.connectivity, timeline: nil,
+                    conditions: lastChecks?.conditions(of: member) ?? ServiceConditions()))
         } catch let error as BootstrapError {
             // The daemon keeps such files open, too, but the simulated disk has only one process.
             if member.diskFaults.crashImage == nil { member.disk.endProcess() }

@@ -58,7 +58,7 @@ package struct Divergence {
                 .get()
         }
         try wait(seconds: 5)
-        let refusing = processes.filter(\.replica.status.isOutvoted)
+        let refusing = processes.filter { !$0.replica.status.may(.serveKeys) }
         if refusing.contains(where: { $0.replica.status.raftState == .leader }) {
             throw Violation(description: "an outvoted member leads")
         }

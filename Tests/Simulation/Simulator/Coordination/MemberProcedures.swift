@@ -31,7 +31,7 @@ package struct HashCheckPlan: Sendable {
 }
 
 extension SimulatedMember {
-    /// Whether the member runs `KeyComparison`.
+    /// Whether the member has a `--compare-interval`.
     var comparesKeys: Bool {
         plan.corruption != nil
             || release.program == .etcdSwift && (plan.hashChecks.compares || !plan.hasOneLineage)
@@ -56,27 +56,20 @@ extension SimulatedCluster {
             monitor.isEtcd = member.release.program == .etcd
             process.procedures.versionMonitor = try SimulatedDriver(monitor, on: member, in: self)
         }
-        if member.comparesKeys {
-            let check = KeyComparison(
-                periodMilliseconds: plan.hasOneLineage ? period : 10_000, handler: handler,
-                logger: logger)
-            try SimulatedDriver(check, on: member, in: self)
-        }
+        let checks = CorruptionChecks(
+            periodMilliseconds: plan.hashChecks.checksPeriodically ? period : 0,
+            compactionMilliseconds: plan.hashChecks.checksCompactions ? period : 0)
+        let comparison = KeyComparison(
+            periodMilliseconds: !member.comparesKeys ? 0 : plan.hasOneLineage ? period : 10_000,
+            checks: checks, handler: handler, logger: logger)
+        try SimulatedDriver(comparison, on: member, in: self)
         if plan.hashChecks.checksAtStart {
             // Unlike in the daemon, the roles run in the meantime.
-            let check = InitialCorruptionCheck(
-                among: handler.members.list, handler: handler, logger: logger)
-            try SimulatedDriver(check, on: member, in: self) { try $0.get() }
-        }
-        if plan.hashChecks.checksPeriodically {
-            let checker = CorruptionChecker(
-                periodMilliseconds: period, handler: handler, logger: logger)
-            try SimulatedDriver(checker, on: member, in: self)
-        }
-        if plan.hashChecks.checksCompactions {
-            let checker = CompactionHashChecker(
-                periodMilliseconds: period, handler: handler, logger: logger)
-            try SimulatedDriver(checker, on: member, in: self)
+            let check = KeyComparison(
+                atStartupAmong: handler.members.list, handler: handler, logger: logger)
+            try SimulatedDriver(check, on: member, in: self) {
+                if case .mustNotStart(let reason) = $0 { throw Violation(description: reason) }
+            }
         }
     }
 

@@ -121,8 +121,8 @@ extension SimulatedCluster {
             schedule(in: member, at: time.now) { try host.deliver(content, token: reply.token) }
         }
         let isIntact = !plan.hashChecks.isPlanted && plan.hasOneLineage
-        if isIntact, process.replica.status.isOutvoted {
-            throw Violation(description: "m\(member.number) is intact, but serves no keys")
+        if isIntact, !process.replica.status.standing.outvoted.isEmpty {
+            throw Violation(description: "m\(member.number) takes an intact member for outvoted")
         }
         for (level, text) in host.lines.takeAll() {
             trace.add(time.now, member.number, text)

@@ -95,6 +95,9 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case bootstrapWithAuto = "clusters bootstrapped with auto"
     case recoveryByItself = "clusters that recovered by themselves"
     case followedStep = "pieces of advice that the operator followed"
+    case failedListing = "failed requests to the store of a new cluster"
+    case dismissedLoss = "waits for lost data that were dismissed"
+    case enabledAuth = "new clusters that enabled authentication"
 
     case fullMinority = "full minorities that stopped no writes"
     case quorumWithoutMemory = "quorums without memory"

@@ -52,6 +52,14 @@ struct OperatorPlan: Sendable {
         return plan
     }
 
+    /// Returns a plan without mistakes, for `LastChecks`.
+    static func lastChecks(_ random: inout RandomSource) -> OperatorPlan {
+        var plan = OperatorPlan()
+        plan.voters = [1, 2, 3, 3, 5][random.below(5)]
+        plan.hasFaults = !random.oneIn(3)
+        return plan
+    }
+
     init() {}
 
     init(_ random: inout RandomSource, mutation: Mutation?) {

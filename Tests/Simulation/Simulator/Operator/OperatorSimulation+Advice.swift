@@ -100,7 +100,7 @@ extension OperatorSimulation {
     /// The machines whose keys the leader reports as different from its own.
     private var outvoted: [SimulatedMember] {
         guard let known = leaders.first?.process?.replica else { return [] }
-        let ids = known.status.differingMembers
+        let ids = known.status.standing.differingMembers()
         if ids.contains(known.members.localID) { return [] }
         return ids.compactMap(known.members.member).compactMap { cluster.machine(at: $0.peerURLs) }
     }

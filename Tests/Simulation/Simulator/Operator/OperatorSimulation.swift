@@ -76,10 +76,14 @@ package final class OperatorSimulation {
         var limit: String?
         do {
             let isOutage = mutation == nil && seed.isMultiple(of: 20)
+            let hasLastChecks = mutation.map(\.isOfLastChecks) ?? (seed % 5 == 3)
             simulation = try OperatorSimulation(
-                isOutage ? .outage : OperatorPlan(&random, mutation: mutation),
+                isOutage
+                    ? .outage
+                    : hasLastChecks
+                        ? .lastChecks(&random) : OperatorPlan(&random, mutation: mutation),
                 seed: random.next(), mutation: mutation, isVerbose: isVerbose)
-            try simulation?.run()
+            try hasLastChecks ? simulation?.runLastChecks() : simulation?.run()
         } catch let known as DocumentedLimit {
             limit = known.description
         } catch {
@@ -222,7 +226,8 @@ package final class OperatorSimulation {
             return (member === leader || cluster.isConnected(member, to: leader))
                 && listed.isLearner == (member === learner) && own.status.leader == leader.id
                 && own.status.applied == known.status.committed
-                && member.start?.local.isRepairing == false && !own.status.isOutvoted
+                && member.start?.local.isRepairing == false
+                && own.status.standing.refusedParts.isEmpty
                 && cluster.members.count { $0.id == member.id } == 1
         }
     }
@@ -280,7 +285,7 @@ package final class OperatorSimulation {
         }
     }
 
-    private func strike() {
+    func strike() {
         cluster.after(UInt64(200 + random.below(3_000)) * 1_000_000) { [unowned self] in
             guard !cluster.isHealed else { return }
             strike()

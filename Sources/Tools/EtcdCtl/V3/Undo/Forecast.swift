@@ -133,7 +133,7 @@ extension V2UndoKeys {
             staying.filter { $0.lease != 0 && $0.key.namesV2Directory }
                 .map { $0.key.prefix($0.key.count - 1) })
         for change in puts where !forecast.isFull {
-            if cannotStore(change) { forecast.add(change, Self.notUTF8) }
+            if let reason = obstacle(toBytesOf: change) { forecast.add(change, reason) }
             if exists(change.key + [KeyPath.slash]) {
                 forecast.add(change, "a directory has its name")
             }

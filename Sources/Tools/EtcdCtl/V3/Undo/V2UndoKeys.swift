@@ -66,8 +66,8 @@ struct V2UndoKeys: UndoKeys {
     private let isTransfer: Bool
     /// The least timeout of a list, which has all keys in one response.
     private let listTimeout: TimeAmount
-    /// Whether the member is known to replace the bytes that are not UTF-8, as etcd does.
-    private let replacesBytes: Bool
+    /// Why the cluster may replace the bytes that are not UTF-8; `nil` if it keeps them.
+    private let lossOfBytes: String?
     /// The number of keys that are written at once. With authentication, etcd hashes the password
     /// for each of them, so more would miss their timeouts.
     private let concurrentWrites: Int
@@ -85,7 +85,12 @@ struct V2UndoKeys: UndoKeys {
         concurrentWrites = settings.client.user == nil ? 64 : 16
         listTimeout = settings.invocation.isGiven("command-timeout") ? .zero : .minutes(1)
         let headers = await cluster.choose(by: Self.probe)?.headers
-        replacesBytes = headers?.contains(name: V2HTTPRequest.exactHeader) == false
+        lossOfBytes =
+            switch headers.map({ $0.first(name: V2HTTPRequest.exactHeader) }) {
+            case nil, "1": nil
+            case .some(nil): Self.notUTF8
+            default: "a member runs etcd or has not responded, and \(Self.notUTF8)"
+            }
     }
 
     /// Returns the keys at and below the path, except the root.
@@ -265,10 +270,10 @@ struct V2UndoKeys: UndoKeys {
         if let failure { throw failure }
     }
 
-    /// Returns whether the member would replace bytes of the key or the value.
-    func cannotStore(_ change: UndoChange) -> Bool {
-        guard replacesBytes, let value = change.value else { return false }
-        return !value.isUTF8 || !change.key.isUTF8
+    /// Returns why the cluster may replace bytes of the key or the value; `nil` if it does not.
+    func obstacle(toBytesOf change: UndoChange) -> String? {
+        guard let lossOfBytes, let value = change.value else { return nil }
+        return value.isUTF8 && change.key.isUTF8 ? nil : lossOfBytes
     }
 
     static func notADirectoryText(_ key: Bytes) -> String {
@@ -301,7 +306,7 @@ struct V2UndoKeys: UndoKeys {
     }
 
     private func write(_ change: UndoChange) async throws(ToolError) -> UndoOutcome {
-        if cannotStore(change) { return .impossible(reason: Self.notUTF8) }
+        if let reason = obstacle(toBytesOf: change) { return .impossible(reason: reason) }
         let isDirectory = change.isOfDirectory
         var query: [(name: String, value: String)] = isDirectory ? [("dir", "true")] : []
         if change.present == nil {

@@ -1,0 +1,16 @@
+//  What a member checks before it accepts its first client (Admission.md, "Before it serves").
+
+/// The settings that can keep a member that has caught up from serving.
+package struct ServiceConditions: Sendable {
+    /// The longest time for a query to the backup store, and so by which it delays a startup.
+    package static let storeSeconds: Int = 5
+
+    /// The URL of the backup store, also as a shell word, and the member ID that derives from the
+    /// settings; `nil` without backups.
+    package var store: (url: String, shellURL: String, bootstrapID: UInt64)?
+    package var hasRootPassword: Bool = false
+    /// The user of this member, if `setup` has made its certificate.
+    package var setupUser: String?
+
+    package init() {}
+}
