@@ -19,7 +19,7 @@ extension DataLossReport {
 ///
 /// A cluster is reported if it has bootstrapped empty beside the backups of another line, as
 /// members do that have all lost their data, or if its revision went back behind a backup or an
-/// archive of its own cluster ID.
+/// archive of its own cluster ID. Lines without data, and those of its copies, do not count.
 package struct DataLossWatch: Sendable {
     private let store: any BackupStore
     private let metrics: BackupMetrics
@@ -30,6 +30,10 @@ package struct DataLossWatch: Sendable {
     /// Whether the cluster was empty and had no backup at `startSeconds`; `nil` until that is
     /// known.
     private var isNewCluster: Bool?
+    /// The IDs of the lines in the first listing.
+    private var inherited: Set<String> = []
+    /// The IDs of the lines that are known to have no data that this cluster has lost.
+    private var unrelated: Set<String> = []
     /// The value of `metrics.otherLines` at the last update.
     private var otherLines = 0
     private let bootstrapID: UInt64
@@ -68,50 +72,105 @@ package struct DataLossWatch: Sendable {
         let lineage = try await lineage()
         // A report names the line, which a forced new cluster has yet to choose.
         if lineage.branch == 0 { return }
-        let isBehind = metrics.reportsLoss ? true : try await isBehind(lineage, files)
-        otherLines = lineCount
-        let backups = files.compactMap { BackupName($0.name) }
-        let earlier = backups.filter { CivilDate($0.time).unixSeconds < startSeconds }.map(\.line)
+        let listing = StoreListing(files)
+        let own = Set(lineage.peers + [bootstrapID])
+        if isNewCluster == nil { inherited = try await findInherited(in: listing, lineage) }
+        // A line stays unrelated if its cluster gets its first data while this one runs.
+        unrelated.formUnion(listing.lines.filter(listing.isEmpty).map(\.id))
+        let earlier = listing.lines.filter { line in
+            line.backups.contains { CivilDate($0.name.time).unixSeconds < startSeconds }
+        }
+        let others = listing.lines.filter { $0.id != lineage.line }
+        let sources = others.filter { !unrelated.contains($0.id) }
         // Lines that appear later count only if they are older, as after a late mount of the store.
-        let followsOthers = isNewCluster == nil || earlier.contains { $0 != lineage.line }
-        isNewCluster = isNewCluster ?? (lineage.beganEmpty && !earlier.contains(lineage.line))
+        let preceding = sources.filter { line in
+            inherited.contains(line.id) || earlier.contains { $0.id == line.id }
+        }
+        let resumed = earlier.first { $0.id == lineage.line }
+        let isNew = isNewCluster ?? (lineage.beganEmpty && resumed == nil)
+        let isLost =
+            isNew && !preceding.isEmpty
+            ? true
+            : try await isBehind(
+                preceding.filter { mayHaveLost($0, resumed: resumed, in: listing, lineage) },
+                lineage)
+        isNewCluster = isNew
+        otherLines = lineCount
 
         let report = DataLossReport(line: lineage.line)
         let reported = DataLossReport.open(in: files).map(\.line)
-        let others = Set(backups.map(\.line)).subtracting([lineage.line])
+        let originals = sources.filter { !listing.isCopy($0, of: lineage, own: own) }
+        let candidates = Set(originals.map(\.id)).subtracting(reported)
         if files.contains(where: { $0.name == report.dismissalName }) {
             metrics.lossReport = .dismissed
-        } else if others.isEmpty {
+        } else if reported.contains(lineage.line), !originals.isEmpty {
+            raise(candidates, lineage, files)
+        } else if isLost {
+            raise(candidates, lineage, files)
+            try await report.write(to: store)
+        } else {
             // An open report would mark this line as the wrong one after the next loss.
             if reported.contains(lineage.line) { try await report.dismiss(in: store) }
-            metrics.lossReport = .absent
-        } else if reported.contains(lineage.line) {
-            raise(others.subtracting(reported), lineage, files)
-        } else if isNewCluster == true && followsOthers || isBehind {
-            raise(others.subtracting(reported), lineage, files)
-            try await report.write(to: store)
+            metrics.lossReport = metrics.hasFoundLoss && !others.isEmpty ? .dismissed : .absent
         }
     }
 
-    /// Writes the file by which a successor of this cluster recognizes its line, if that is needed.
+    /// Returns the IDs of the lines in the first listing. If the member has all that its own line
+    /// has, only a copy can add other writes to that line, which is then `unrelated`.
+    private mutating func findInherited(in listing: StoreListing, _ lineage: BackupLineage)
+        async throws -> Set<String>
+    {
+        let line = listing.lines.first { $0.id == lineage.line }
+        var end: ArchivePeriod?
+        if let line { end = try await store.lastPeriod(of: line) }
+        if end?.end ?? 0 <= lineage.index, end?.revision ?? 0 <= lineage.revision {
+            unrelated.insert(lineage.line)
+        }
+        return Set(listing.lines.map(\.id))
+    }
+
+    /// Returns whether the higher revisions of another line would be writes that this cluster has
+    /// lost, and not those of a copy.
+    ///
+    /// - Parameter resumed: the member's line, if it has backups from before this process.
+    private func mayHaveLost(
+        _ line: BackupLine, resumed: BackupLine?, in listing: StoreListing, _ lineage: BackupLineage
+    ) -> Bool {
+        let own = Set(lineage.peers + [bootstrapID])
+        guard line.newest.name.cluster == lineage.clusterText else { return false }
+        if let resumed {
+            // The cluster is back on its volumes from before that line, or has run beside it.
+            let last = resumed.backups.last { CivilDate($0.name.time).unixSeconds < startSeconds }
+            return !listing.isElsewhere(line, own: own)
+                && last.map { $0.name.time <= line.backups[0].name.time } == true
+        }
+        // The copy of a single member has a quorum, so it continues the line of a stopped original.
+        let isOriginal =
+            lineage.peers.isEmpty && !lineage.isForced && lineage.member == bootstrapID
+            && line.backups.allSatisfy { $0.name.isMade(by: bootstrapID) }
+        return !(isOriginal && listing.isShared(line, own: own))
+            && !listing.isCopy(line, of: lineage, own: own)
+    }
+
+    /// Writes the file by which a successor of this cluster recognizes its line.
     private mutating func link() async throws {
         let now = clock.monotonic()
         linkAt = now
         let lineage = try await lineage()
         if lineage.branch == 0 { return }
-        if let name = LossCheck.linkName(of: lineage, bootstrapID: bootstrapID),
-            try await !store.list(prefix: name).contains(where: { $0.name == name })
-        {
+        let name = LossCheck.linkName(of: lineage, bootstrapID: bootstrapID)
+        if try await !store.list(prefix: name).contains(where: { $0.name == name }) {
             let text = "A member of this line has the settings of this ID.\n"
             try await store.write(name, text: text)
         }
         linkAt = now.advanced(byNanoseconds: intervalNanoseconds)
     }
 
-    /// Returns whether another line of the same cluster has writes that this line lacks.
-    private func isBehind(_ lineage: BackupLineage, _ files: [StoredFile]) async throws -> Bool {
-        for line in BackupLine.all(in: files.compactMap(StoredBackup.init))
-        where line.id != lineage.line && line.newest.name.cluster == lineage.clusterText {
+    /// Returns whether one of these lines has writes that the member's line lacks.
+    private func isBehind(_ lines: [BackupLine], _ lineage: BackupLineage) async throws -> Bool {
+        for line in lines {
+            // New writes may have overtaken the lost revisions since.
+            if metrics.hasFoundLoss || metrics.lossReport == .open { return true }
             if try await store.lastPeriod(of: line).revision > lineage.inheritedRevision {
                 return true
             }

@@ -41,6 +41,8 @@ struct BackupInventory: Sendable {
     private var otherLines: [BackupLine] = []
     /// The IDs of other lines that were found to have a higher revision than this member.
     private var linesAhead: Set<String> = []
+    /// Those of `linesAhead` that precede this member's line. The others may be those of a copy.
+    private var linesLost: Set<String> = []
     /// The other lines that have received a new backup while this process ran, with the time of
     /// that backup. Such a line counts as in use for a day.
     private var liveLines: [String: WallTime] = [:]
@@ -58,13 +60,17 @@ struct BackupInventory: Sendable {
     }
 
     /// Replaces the inventory with a new listing of the store, and reports what has changed.
+    ///
+    /// - Parameter inherited: the backups that were in the store before this process.
     mutating func update(
-        _ backups: [StoredBackup], line: BackupLine?, others: [BackupLine], _ allMoves: [DataMove],
-        _ lineage: BackupLineage, at now: WallTime
+        _ backups: [StoredBackup], _ lines: [BackupLine], _ allMoves: [DataMove],
+        _ lineage: BackupLineage, inherited: Set<BackupName>, at now: WallTime
     ) {
+        let line = lines.first { $0.id == lineage.line }
+        let others = lines.filter { $0.id != lineage.line }
         updateMoves(allMoves, line?.backups ?? [], lineage)
         reportMissing(from: backups, line: line, at: now)
-        reportOthers(others, lineage)
+        reportOthers(others, lineage, inherited: inherited)
         liveLines = liveLines.filter { now < $0.value.advanced(bySeconds: 86_400) }
         own = line?.backups ?? []
         self.line = lineage.line
@@ -286,10 +292,13 @@ struct BackupInventory: Sendable {
         logger.error(problem, metadata: fields)
     }
 
-    /// Logs a warning once for each other backup line. Also logs an error once if that line has
-    /// this cluster's ID and a higher revision. The metric for that error stays set when this
-    /// member's revision overtakes the line's, because the writes are still missing.
-    private mutating func reportOthers(_ others: [BackupLine], _ lineage: BackupLineage) {
+    /// Logs a warning once for each other backup line. Also logs an error once if that line had
+    /// this cluster's ID and a higher revision before this member's line began. The metric for that
+    /// error stays set when the revision overtakes the line's: the writes are still missing.
+    private mutating func reportOthers(
+        _ others: [BackupLine], _ lineage: BackupLineage, inherited: Set<BackupName>
+    ) {
+        let isNewLine = !inherited.contains { $0.line == lineage.line }
         for line in others {
             guard let highest = line.backups.max(by: { $0.name.revision < $1.name.revision })?.name
             else { continue }
@@ -306,8 +315,9 @@ struct BackupInventory: Sendable {
                     "found backups of another backup line; keeping them",
                     metadata: fields)
             }
-            if lineage.isBehind(highest), linesAhead.insert(line.id).inserted,
-                metrics.lossReport != .dismissed
+            if lineage.isBehind(highest) { linesAhead.insert(line.id) }
+            if isNewLine, inherited.contains(where: { $0.line == line.id && lineage.isBehind($0) }),
+                linesLost.insert(line.id).inserted, metrics.lossReport != .dismissed
             {
                 var fields = fields
                 fields["recommended"] =
@@ -319,9 +329,10 @@ struct BackupInventory: Sendable {
         }
         otherLines = others
         linesAhead.formIntersection(others.map(\.id))
+        linesLost.formIntersection(linesAhead)
         metrics.update {
             $0.otherLines = others.count
-            $0.revisionWentBack = !linesAhead.isEmpty
+            $0.revisionWentBack = !linesLost.isEmpty
             if others.isEmpty { $0.isBehindArchive = false }
         }
     }

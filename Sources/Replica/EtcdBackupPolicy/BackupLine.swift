@@ -82,19 +82,26 @@ package struct LineageBranch: Sendable, Hashable {
 /// The state of a member that determines the name and the line of its next backup.
 package struct BackupLineage: Sendable {
     let cluster: UInt64
-    let member: UInt64
-    let index: UInt64
-    let revision: Int64
+    package let member: UInt64
+    package let index: UInt64
+    package let revision: Int64
     /// The value of the cluster's `LineageBranch`; 0 if it has none yet.
     package var branch: UInt32
     /// Whether the cluster has bootstrapped without data, and is still in its first backup line.
     package let beganEmpty: Bool
     /// The highest revision that the cluster can have in common with an earlier backup line.
     package let inheritedRevision: Int64
+    /// Whether this process has applied the entry that forces a new cluster.
+    package let isForced: Bool
+    /// Whether no client has written keys of either API, users or roles.
+    package var isEmpty: Bool
+    /// The IDs of the other members.
+    package let peers: [UInt64]
 
     package init(
         cluster: UInt64, member: UInt64, index: UInt64, revision: Int64, branch: UInt32,
-        beganEmpty: Bool = false, inheritedRevision: Int64? = nil
+        beganEmpty: Bool = false, inheritedRevision: Int64? = nil, isEmpty: Bool = false,
+        peers: [UInt64] = []
     ) {
         self.cluster = cluster
         self.member = member
@@ -103,6 +110,9 @@ package struct BackupLineage: Sendable {
         self.branch = branch
         self.beganEmpty = beganEmpty
         self.inheritedRevision = inheritedRevision ?? revision
+        isForced = inheritedRevision != nil
+        self.isEmpty = isEmpty
+        self.peers = peers
     }
 
     package var clusterText: String { String(cluster, radix: 16) }

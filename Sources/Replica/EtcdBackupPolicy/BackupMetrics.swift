@@ -6,7 +6,9 @@ package import RuntimeCore
 package final class BackupMetrics: Sendable {
     /// The state of the store's report that this cluster lacks the data of earlier backups.
     package enum LossReport: Sendable {
-        case absent, open, dismissed
+        case absent, open
+        /// An operator has dismissed it, or only a copy of the cluster has the higher revisions.
+        case dismissed
     }
 
     struct Values: Sendable {
@@ -46,6 +48,9 @@ package final class BackupMetrics: Sendable {
         get { values.withLock { $0.lossReport } }
         set { update { $0.lossReport = newValue } }
     }
+
+    /// Whether the backups or the archive have found a higher revision than the member's.
+    package var hasFoundLoss: Bool { values.withLock { $0.revisionWentBack || $0.isBehindArchive } }
 
     /// Whether the cluster lacks data that a backup has, and no operator has dismissed that.
     package var reportsLoss: Bool {

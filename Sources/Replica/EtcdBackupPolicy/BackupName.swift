@@ -20,7 +20,7 @@ package struct BackupName: Sendable, Hashable, CustomStringConvertible {
     package var revision: Int64
     package var isEncrypted = false
 
-    func isMade(by member: UInt64) -> Bool { (writer ^ member) & 0xFFFF_FFFF == 0 }
+    package func isMade(by member: UInt64) -> Bool { (writer ^ member) & 0xFFFF_FFFF == 0 }
 
     package var description: String {
         "etcd-\(CivilDate(time).compactText)-\(cluster)-\(line)-\(String(writer, radix: 16))-"

@@ -306,13 +306,12 @@ package struct BackupProcedure: Procedure {
             return beginLine(lineage)
         }
         branch = lineage.branch
-        let others = lines.filter { $0.id != lineage.line }
         let start = schedule.start(of: attempt.time)
         if completed == nil, inventory.own.isEmpty {
             metrics.note(newest: line?.backups.last { $0.name.time < start })
         }
         needsEncryption = lineage.needsEncryption(in: backups, predecessors: predecessors)
-        inventory.update(backups, line: line, others: others, moves, lineage, at: attempt.time)
+        inventory.update(backups, lines, moves, lineage, inherited: inherited, at: attempt.time)
         guard let move = inventory.unsavedMove else {
             return checkNewest(otherwise: name, member: lineage.member)
         }

@@ -4,7 +4,8 @@
 /// passes in what the store and the peers have responded (Backups.md, "A total loss").
 ///
 /// A member waits if its store has the backups of a *predecessor*, which is a cluster that ran with
-/// the settings of this one, or if a peer has found such backups. A failed request ends no wait.
+/// the settings of this one and may have had data, or if a peer has found such backups. A failed
+/// request ends no wait.
 package struct LossCheck: Sendable {
     /// What a member has learned from its own store, as it tells its peers.
     package enum State: String, Sendable {
@@ -52,9 +53,9 @@ package struct LossCheck: Sendable {
     package var report: DataLossReport { DataLossReport(line: lineage.line) }
 
     /// Returns the name of the file that links a member's backup line to the ID that derives from
-    /// its settings. Returns `nil` if it has that ID, which its backups then show.
-    package static func linkName(of lineage: BackupLineage, bootstrapID: UInt64) -> String? {
-        lineage.member == bootstrapID ? nil : linkName(line: lineage.line, member: bootstrapID)
+    /// its settings.
+    package static func linkName(of lineage: BackupLineage, bootstrapID: UInt64) -> String {
+        linkName(line: lineage.line, member: bootstrapID)
     }
 
     private static func linkName(line: String, member: UInt64) -> String {
@@ -72,12 +73,13 @@ package struct LossCheck: Sendable {
             state = .dismissed
             return
         }
-        let lines = BackupLine.all(in: files.compactMap(StoredBackup.init))
+        let listing = StoreListing(files)
         // Only a member that serves makes backups.
-        if isFirst, lines.contains(where: { $0.id == lineage.line }) {
+        if isFirst, listing.lines.contains(where: { $0.id == lineage.line }) {
             hasServed = true
             return
         }
+        let lines = listing.lines.filter { !listing.isEmpty($0) }
         lacksReport = !names.contains(report.fileName)
         let found = Set(lines.filter { isPredecessor($0, names) }.map(\.id))
         if found.isEmpty {
@@ -89,7 +91,11 @@ package struct LossCheck: Sendable {
         state = .lost
         hasLostSight = false
         let complete = found.subtracting(DataLossReport.open(in: files).map(\.line))
-        candidates = complete.isEmpty ? found : complete
+        // Only a restore can look into the backups, and tell whether a line is that of a copy.
+        let hasCopy = lines.contains {
+            found.contains($0.id) && listing.isElsewhere($0, own: Set(members))
+        }
+        candidates = complete.isEmpty || hasCopy ? found : complete
     }
 
     /// The cluster ID alone is not enough: a restore changes it, and so does a longer

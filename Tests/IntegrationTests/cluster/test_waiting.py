@@ -392,7 +392,8 @@ def join(scene, _):
 def lost_data(scene):
     url = f"file://{scene.fixture('tmp_path')}/backups"
     member = scene.fixture("start")(flags=backing_up(url))
-    await_backups(1, member)
+    member.put("/key", "value")
+    await_backups(2, member)
     empty(member, "new")
     assert url in scene.leave_alone(member)
     run("snapshot", "dismiss", url)

@@ -122,7 +122,8 @@ def test_leader_without_recipients(closing, url, tmp_path):
         return "lacks --backup-recipients" in member.log()
     eventually(has_skipped_a_turn, 30, "a turn of the leader")
     await_backups(2, *cluster.members)
-    assert {path.suffix for path in tmp_path.glob("backups/**/[!.]*.*")} == {".age", ".sha256"}
+    suffixes = {path.suffix for path in tmp_path.glob("backups/**/[!.]*.*")}
+    assert {suffix for suffix in suffixes if not suffix.startswith(".member-")} == {".age", ".sha256"}
 
 
 def test_end_of_encryption(start, url, tmp_path):

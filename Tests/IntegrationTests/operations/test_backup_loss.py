@@ -77,11 +77,31 @@ def test_beside_etcd(closing, url):
     cluster = closing(harness.Cluster(2, binaries=[US, harness.REFERENCE]))
     ours, theirs = cluster.members
     ours.flags = [*backing_up(url), "--emulated-version", "3.4"]
-    await_backups(1, cluster.start().members[0])
+    backed_up(cluster.start().members[0], url)
     lose(ours, theirs)
     theirs.start()
     follow(ours, await_wait(ours.start()), "dismiss")
     ours.wait_ready()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("data", [None, "v3", "v2", "user", "role"])
+def test_what_the_predecessor_had(start, url, tmp_path, data):
+    """The only backup is from before the write."""
+    member = start(flags=["--backup-url", url, "--backup-interval", "1000h"])
+    eventually(lambda: "saved backup" in member.log(), 30, "the backup")
+    with Client(member.client) as client:
+        {None: lambda: None, "v3": lambda: put(member, 1), "v2": lambda: member.put("/key", "value"),
+         "user": lambda: client.call("UserAdd", name="user", password="secret"),
+         "role": lambda: client.call("RoleAdd", name="role")}[data]()
+    if data:
+        eventually(lambda: not [*tmp_path.glob("backups/*.empty")], 30, "the end of the record")
+    lose(member)
+    if data:
+        await_wait(member.start())
+        return
+    await_backups(2, member.start(["--backup-interval", "1s"]).wait_ready())
+    assert "lacks the data" not in member.current_log() and not [*tmp_path.glob("backups/*.reported")]
 
 
 def test_restore_one_by_one(closing, url):
@@ -164,7 +184,7 @@ def test_only_one_member_sees_the_backups(closing, tmp_path):
     cluster = closing(harness.Cluster(3))
     first, second, _ = cluster.members
     first.flags, second.flags = (backing_up(f"file://{tmp_path}/{name}") for name in ("kept", "lost"))
-    await_backups(1, cluster.start().members[0])
+    backed_up(cluster.start().members[0], f"file://{tmp_path}/kept")
     lose(*cluster.members)
     shutil.rmtree(tmp_path / "lost")
     # The first two are the quorum, so that the third cannot form one without the member that has the backups.
@@ -194,7 +214,8 @@ def test_failing_store(start, closing):
     store = closing(FailingStore())
     environment = KEYS | {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{store.server_port}"}
     member = start(flags=backing_up("s3://bucket"), environment=environment)
-    await_backups(1, member)
+    put(member, 1)
+    await_backups(2, member)
     lose(member)
     store.fault = "refuses writes"
     assert "cannot use the store" in await_wait(member.start())["reason"]
@@ -215,6 +236,8 @@ def test_restore_of_a_backup_without_keys(start, url, tmp_path):
     member = start(flags=backing_up(url, "0"))
     await_backups(1, member)
     lose(member)
+    for path in tmp_path.glob("backups/*.empty"):
+        path.unlink()
     harness.run([US, "snapshot", "restore", tmp_path / "backups" / listed(url)[0][-1][0], "--data-dir", member.data_dir,
                  "--name", member.name, "--initial-cluster", member.initial_cluster,
                  "--initial-advertise-peer-urls", member.peer], check=True)
@@ -226,7 +249,7 @@ def test_restore_of_a_backup_without_keys(start, url, tmp_path):
 def test_other_releases(closing, url, release):
     """The entries of a bootstrap differ between the releases, and none of them counts as a client's write."""
     cluster = closing(harness.Cluster(2, flags=[*backing_up(url), "--emulated-version", release])).start()
-    await_backups(2, *cluster.members)
+    backed_up(cluster.members[0], url)
     lose(*cluster.members)
     for member in [member.start() for member in cluster.members]:
         await_wait(member)

@@ -61,6 +61,7 @@ def test_empty_start(start, closing, url, tmp_path):
 def test_second_cluster(start, url):
     """A staging cluster has the same URL. Each cluster makes its own backups, and keeps those of the other cluster."""
     first = start(flags=backing_up(url, "0"))
+    put(first, 1)
     await_backups(2, first)
     good = names(url)
     staging = start(flags=backing_up(url))
@@ -282,16 +283,16 @@ def test_store_full_of_an_old_backup_line(start, closing):
     member.kill()
     # An upload that is still in the socket is rejected from here on.
     store.fault = "full"
-    old = set(store.files)
+    old, backups = set(store.files), store.backups()
     member.start(extra=["--force-new-cluster"]).wait_ready()
     advice = eventually(lambda: re.search(r'delete (\d+) backups .*?: etcd-swift (snapshot remove [^"]+)',
                                           member.log()), 30, "the advice")
-    assert set(store.files) == old and int(advice[1]) == len(old) - 1
+    assert set(store.files) == old and int(advice[1]) == len(backups) - 1
     wrong = harness.run([US, "snapshot", "remove", "s3://bucket", "--line", "0"], environment=environment)
     assert wrong.returncode == 1 and set(store.files) == old
     harness.run([US, *advice[2].split()], environment=environment, check=True, data="y\n")
     await_backups(1, member)
-    assert old & set(store.files) == {max(old)}
+    assert backups & set(store.files) == {max(backups)}
 
 
 def set_corrupt(member, action, named):

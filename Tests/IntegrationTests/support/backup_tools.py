@@ -150,9 +150,12 @@ class Store(http.server.ThreadingHTTPServer):
         self.files, self.fault, self.released = {}, None, threading.Event()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
+    def backups(self):
+        return {name for name in list(self.files) if name.endswith(".db")}
+
     def respond(self, method, name, body, part):
         if method == "PUT":
-            if self.fault == "full" and len(self.files) >= 4:
+            if self.fault == "full" and len(self.backups()) >= 4:
                 return 507, b"<Error><Code>XMinioStorageFull</Code></Error>"
             self.files[name] = body[:-512] if self.fault == "truncates files" else body
         elif method == "DELETE":

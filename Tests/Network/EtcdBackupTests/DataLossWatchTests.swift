@@ -18,8 +18,10 @@ import Testing
             cluster: 0, member: 1, index: 1, revision: 1, branch: line, beganEmpty: beganEmpty)
     }
 
-    private func backUp(line: UInt32) async throws {
-        try await store.write("\(lineage(line).name(at: clock.now().wall, process: 1))", text: "-")
+    private func backUp(line: UInt32, revision: Int64 = 1) async throws {
+        var name = lineage(line).name(at: clock.now().wall, process: 1)
+        name.revision = revision
+        try await store.write("\(name)", text: "-")
         clock.advance(milliseconds: 1_000)
     }
 
@@ -67,7 +69,68 @@ import Testing
         #expect(try await !reports())
         #expect(try await !start(line: 1)())
         #expect(try await !start(line: 3, beganEmpty: false)())
-        #expect(try await store.files().count == 2)
+        #expect(try await store.files().count { !$0.name.contains(".member-") } == 2)
+    }
+
+    @Test("A cluster is not reported beside a line without data, even if that gets data later")
+    func emptyLine() async throws {
+        try await store.write("etcd-line-1.empty", text: "-")
+        try await backUp(line: 1)
+        let reports = start(line: 2)
+        #expect(try await !reports())
+        try await store.remove("etcd-line-1.empty")
+        try await backUp(line: 3)
+        #expect(try await !reports())
+        #expect(try await start(line: 4)())
+    }
+
+    @Test("A line is recorded as empty only before its first backup, and until its first write")
+    func emptyRecord() async throws {
+        func update(_ record: inout EmptyLineRecord, isEmpty: Bool) async throws -> Bool {
+            var state = lineage(1)
+            state.isEmpty = isEmpty
+            try await record.update(state)
+            let listing = StoreListing(try await store.files())
+            return listing.lines.contains(where: listing.isEmpty)
+        }
+        var records = (0..<3).map { _ in EmptyLineRecord(store: store) }
+        _ = try await update(&records[0], isEmpty: true)
+        try await backUp(line: 1)
+        #expect(try await update(&records[1], isEmpty: true) && !records[1].isSettled)
+        #expect(try await !update(&records[1], isEmpty: false) && records[1].isSettled)
+        #expect(try await !update(&records[2], isEmpty: true), "an older copy of the data")
+    }
+
+    @Test("The higher revisions of a copy are no loss", arguments: [true, false])
+    func copy(hasOtherURLs: Bool) async throws {
+        try await backUp(line: 1)
+        let reports = start(line: 1)
+        #expect(try await !reports())
+        if hasOtherURLs { try await store.write("etcd-line-2.member-7", text: "-") }
+        try await backUp(line: 2, revision: 9)
+        #expect(try await !reports())
+        if hasOtherURLs { #expect(try await !start(line: 1)()) }
+        try await backUp(line: 1)
+        #expect(try await !start(line: 1)())
+        if hasOtherURLs { #expect(try await !start(line: 3, beganEmpty: false)()) }
+    }
+
+    @Test("A cluster that is back on its volumes from before a recovery is reported")
+    func oldVolumes() async throws {
+        try await backUp(line: 1)
+        try await backUp(line: 2, revision: 9)
+        #expect(try await start(line: 1)())
+    }
+
+    @Test("A report stays only if the line that is ahead precedes it", arguments: [true, false])
+    func earlierReport(precedes: Bool) async throws {
+        for line: UInt32 in precedes ? [2, 1] : [1, 2] {
+            try await backUp(line: line, revision: line == 2 ? 9 : 1)
+        }
+        try await store.write("etcd-line-2.member-7", text: "-")
+        try await DataLossReport(line: "1").write(to: store)
+        #expect(try await start(line: 1)() == precedes)
+        #expect(try await DataLossReport.open(in: store.files()).isEmpty != precedes)
     }
 
     @Test("Older backups that appear late are reported, and their deletion closes the report")

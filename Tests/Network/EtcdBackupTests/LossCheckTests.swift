@@ -34,7 +34,9 @@ private struct Site {
 
     mutating func backUp(to files: inout [StoredFile], _ random: inout RandomSource) {
         let writer = lineage(members[random.below(members.count)])
-        let links = zip(members, configured).compactMap {
+        // Earlier releases write no link for a member that has the ID of its settings.
+        let linksAll = random.oneIn(2)
+        let links = zip(members, configured).filter { linksAll || $0 != $1 }.map {
             LossCheck.linkName(of: lineage($0), bootstrapID: $1)
         }
         let name = writer.name(at: WallTime(unixNanoseconds: 0), process: UInt32(files.count))
@@ -131,6 +133,38 @@ private struct Site {
         site.backUp(to: &files, &random)
         site.begin(isRestored: false, keepsIDs: true, &random)
         return (site, files, StoredFile(name: site.checks()[0].report.fileName, size: 1))
+    }
+
+    @Test("Only a predecessor that is known to have never had data causes no wait")
+    func emptyPredecessor() throws {
+        let (site, files, _) = afterLoss()
+        var later = try #require(files.compactMap { BackupName($0.name) }.first)
+        let (empty, used) = ("etcd-line-\(later.line).empty", "etcd-line-\(later.line).used")
+        later.revision = 2
+        let cases: [([String], LossCheck.Verdict)] = [
+            ([empty], .serve), ([], .wait), ([empty, used], .wait), ([empty, "\(later)"], .wait),
+            (["etcd-line-2.empty"], .wait),
+        ]
+        for (names, verdict) in cases {
+            var check = site.checks()[0]
+            check.note(files: files + names.map { StoredFile(name: $0, size: 1) })
+            #expect(check.verdict == verdict, "\(names)")
+        }
+    }
+
+    @Test("The advice does not choose the line of a copy, although the original's is reported")
+    func copyOfPredecessor() {
+        func lineage(_ line: Int) -> BackupLineage {
+            BackupLineage(
+                cluster: 0, member: 1, index: 9, revision: 1, branch: UInt32(line), beganEmpty: true
+            )
+        }
+        let names =
+            [1, 2].map { "\(lineage($0).name(at: WallTime(unixNanoseconds: 0), process: 1))" }
+            + ["etcd-line-1.reported", "etcd-line-2.member-7"]
+        var check = LossCheck(lineage(3), members: [1], isRestored: false)
+        check.note(files: names.map { StoredFile(name: $0, size: 1) })
+        #expect(check.verdict == .wait && check.candidates == ["1", "2"])
     }
 
     @Test("Deleting the backups ends the wait, but a store that fails or is unmounted does not")

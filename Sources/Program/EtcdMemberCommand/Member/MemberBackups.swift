@@ -75,6 +75,9 @@ struct MemberBackups: Sendable {
                 group.addTask { await recordLine(in: store) }
                 group.addTask { await run(watch) }
                 group.addTask { await extendArchive(in: store) }
+                var record = EmptyLineRecord(store: store)
+                try? await record.update(replica.backupLineage)
+                group.addTask { [record] in await run(record) }
                 await makeBackups(in: store, after: move)
             }
             return nil
@@ -158,6 +161,19 @@ struct MemberBackups: Sendable {
             try? await Task.sleep(
                 for: min(.seconds(10), .nanoseconds(settings.intervalNanoseconds)))
         }
+    }
+
+    private func run(_ record: EmptyLineRecord) async {
+        var record = record
+        while !record.isSettled, !Task.isCancelled {
+            let hasFailed = await (try? record.update(replica.backupLineage)) == nil
+            try? await Task.sleep(for: .milliseconds(hasFailed ? 1_000 : 20))
+        }
+        // A stop may follow the first write at once.
+        await Task { [record] in
+            var last = record
+            if !last.isSettled { try? await last.update(replica.backupLineage) }
+        }.value
     }
 
     private func report(_ error: BackupError) {

@@ -5,6 +5,8 @@ import EtcdBackup
 import EtcdBackupPolicy
 import EtcdConfig
 import EtcdDataDirectory
+import EtcdMembership
+import EtcdStateMachine
 import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
@@ -23,6 +25,8 @@ struct BackupSource {
     private(set) var choice: (point: RestorePoint, archive: LineArchive)?
     /// All backups in the store, of any backup line.
     let names: [BackupName]
+    /// `nil` unless the line was chosen in the store of this machine's member.
+    private var ownURLs: OwnURLs?
 
     /// Returns whether the text is a URL and not a file path.
     static func isURL(_ text: String) -> Bool { text.contains("://") }
@@ -88,9 +92,12 @@ struct BackupSource {
             let own =
                 invocation.text("line").isEmpty
                 ? OwnCluster(access, url: store.url, isCheck: invocation.isOn("dry-run")) : .unknown
-            let line = try Self.line(of: files, in: store.url, own, access)
+            let urls = OwnURLs(access, url: store.url, files: files)
+            ownURLs = urls
+            let line = try await Self.line(of: files, in: store, own, urls, access, download)
             let archive = try await LineArchive(line, in: store, download)
             archive.expected = own
+            archive.asks = !invocation.isOn("dry-run")
             archive.noteMoves(in: files)
             let point = try await Self.point(invocation, in: archive)
             if isShared, point.isLatest || invocation.text("at").hasSuffix(" ago") {
@@ -111,12 +118,14 @@ struct BackupSource {
         }
     }
 
-    /// Returns the line of `--line`, or else the only one. Without that flag, a drill checks the
-    /// line of this machine's member, and a restore of that member takes no other cluster's line.
+    /// Returns the line of `--line`, or else the only one that was not made elsewhere. Without that
+    /// flag, a drill checks the line of this machine's member, and a restore of that member takes
+    /// no other cluster's line.
     private static func line(
-        of files: [StoredFile], in url: String, _ own: OwnCluster, _ access: StoreAccess
-    ) throws(ToolError) -> BackupLine {
-        let invocation = access.invocation
+        of files: [StoredFile], in store: any BackupStore, _ own: OwnCluster, _ urls: OwnURLs?,
+        _ access: StoreAccess, _ download: BackupDownload
+    ) async throws(ToolError) -> BackupLine {
+        let (invocation, url) = (access.invocation, store.url)
         let (id, isDrill) = (invocation.text("line"), invocation.isOn("dry-run"))
         if id.isEmpty, isDrill { try OwnCluster.requireReadable(access) }
         // The backups of a cluster that has lost its data are no evidence that the data is safe.
@@ -125,9 +134,49 @@ struct BackupSource {
         {
             return try line(record.line, of: files, in: url)
         }
-        let chosen = try line(id, of: files, in: url)
-        if id.isEmpty { try own.require(chosen, in: url, files: files, isCheck: isDrill) }
+        if !id.isEmpty { return try line(id, of: files, in: url) }
+        let listing = StoreListing(files)
+        var (files, foreign, preferred) = (files, Set<String>(), "")
+        if let urls, listing.lines.count > 1 {
+            foreign = await urls.foreignLines(in: store, download)
+            let wrong = listing.lines.filter { urls.isWronglyReported($0, foreign: foreign) }
+            files.removeAll { file in
+                wrong.contains { DataLossReport(line: $0.id).fileName == file.name }
+            }
+            let reported = DataLossReport.open(in: files).map(\.line)
+            let here = listing.lines.filter {
+                !foreign.contains($0.id) && (!listing.isEmpty($0) || reported.contains($0.id))
+            }
+            if here.count == 1, !reported.contains(here[0].id) { preferred = here[0].id }
+        }
+        let chosen = try line(preferred, of: files, in: url, foreign: foreign)
+        try own.require(chosen, in: url, files: files, isCheck: isDrill)
+        for line in listing.lines where foreign.contains(line.id) {
+            ToolOutput.note(
+                "ignoring a backup line that was made at other URLs",
+                ["newest": "\(url)/\(line.newest.name)"], level: "warn")
+        }
         return chosen
+    }
+
+    /// Asks before the latest state of a line is restored, if that was made at other URLs than
+    /// those of this machine's member. Throws unless the operator agrees.
+    ///
+    /// - Parameter members: the members in that state.
+    func confirmOrigin(members: [Member]) throws(ToolError) {
+        guard let (point, archive) = choice, point.isLatest, case .index(let index) = point.goal,
+            ownURLs?.isForeign(archive.line, members: members) == true
+        else { return }
+        let place = members.flatMap(\.clientURLs).sorted().joined(separator: ",")
+        let before = archive.line.backups.last { backup in
+            archive.moves.contains { $0.follows(backup.name) }
+        }
+        try OwnURLs.confirm(
+            "the last backups of line \(archive.line.id) were made at other URLs (\(place)), "
+                + "perhaps by a copy of this cluster"
+                + (before.map {
+                    ". The last one before the data moved is \(store.url)/\($0.name)"
+                } ?? ""), advice: "give --line \(archive.line.id) --index \(index)")
     }
 
     /// Throws if the latest state of a store was chosen, and that is too old to pass a drill.
@@ -158,8 +207,10 @@ struct BackupSource {
     }
 
     /// Returns the backup line with this ID, or the only backup line if `id` is empty.
+    ///
+    /// - Parameter foreign: the IDs of the lines that were made at other URLs.
     static func line(
-        _ id: String, of files: [StoredFile], in url: String
+        _ id: String, of files: [StoredFile], in url: String, foreign: Set<String> = []
     ) throws(ToolError) -> BackupLine {
         let lines = BackupLine.all(in: files.compactMap { StoredBackup($0) })
         if lines.isEmpty { throw ToolError("there are no backups in \(url)") }
@@ -171,6 +222,7 @@ struct BackupSource {
             return "\n  --line \(line.id): cluster \(name.cluster), \(count(line.backups)) up to "
                 + "revision \(name.revision) at \(CivilDate(name.time).text())"
                 + (reported.contains(line.id) ? "; LACKS THE DATA of an earlier line" : "")
+                + (foreign.contains(line.id) ? "; made at OTHER URLS" : "")
         }
         throw ToolError(
             (id.isEmpty

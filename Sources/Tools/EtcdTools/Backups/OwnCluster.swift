@@ -180,13 +180,18 @@ enum OwnCluster {
     /// Throws if the configuration of a member without data has nothing in common with a line. The
     /// cluster ID alone does not show that: it differs after a restore, or if members have joined.
     ///
-    /// - Parameter saved: the peer URLs in a backup; empty if none could be read.
-    func require(_ line: BackupLine, in url: String, saved: Set<String>) throws(ToolError) {
+    /// - Parameters:
+    ///   - saved: the peer URLs in a backup; empty if none could be read.
+    ///   - asks: whether an operator at a terminal may confirm the line.
+    func require(_ line: BackupLine, in url: String, saved: Set<String>, asks: Bool = false)
+        throws(ToolError)
+    {
         guard case .configured = self, !hasID(of: line), !hasPeer(among: saved) else { return }
         let members = saved.isEmpty ? "" : " at \(saved.sorted().joined(separator: ","))"
-        throw ToolError(
+        let doubt =
             "the backups in \(url) are of cluster \(line.newest.name.cluster)\(members), which "
-                + "this machine's configuration does not describe; to use them anyway, add --line "
-                + line.id)
+            + "this machine's configuration does not describe"
+        guard asks else { throw ToolError("\(doubt); to use them anyway, add --line \(line.id)") }
+        try OwnURLs.confirm(doubt, advice: "add --line \(line.id)")
     }
 }

@@ -56,10 +56,14 @@ final class LineArchive {
     private(set) var verified: Set<SegmentName> = []
     /// The cluster whose backups `reach` accepts.
     var expected = OwnCluster.unknown
+    /// Whether the operator may confirm the backups of another cluster.
+    var asks: Bool = false
     /// The moves of the line's members.
     private(set) var moves: [DataMove] = []
     /// The peer URLs of the members in the backups that have been fetched.
     private(set) var peerURLs: Set<String> = []
+    /// The members in the last one of these backups.
+    private(set) var members: [Member] = []
     /// The index from which all files must be encrypted; `nil` if none must.
     private let encryptedFrom: UInt64?
     /// The number of entries in the longest segment.
@@ -123,7 +127,8 @@ final class LineArchive {
             do {
                 var origin = Origin(store: store.url, backup: backup.name)
                 let (index, revision) = try await fetch(backup, to: path)
-                try expected.require(line, in: store.url, saved: peerURLs)
+                try expected.require(line, in: store.url, saved: peerURLs, asks: asks)
+                if asks { expected = .unknown }
                 let distance = point.goal.distance(index: index, revision: revision)
                 if distance > 0 {
                     origin.last = try await replay(onto: path, after: index, until: point.goal)
@@ -175,7 +180,7 @@ final class LineArchive {
                 "\(url) has the content of an older backup, or of another backup line",
                 kind: .corrupted)
         }
-        let members = DatabaseRecords.membership(in: backend, otherwise: Cluster()).members
+        members = DatabaseRecords.membership(in: backend, otherwise: Cluster()).members
         peerURLs.formUnion(members.flatMap(\.peerURLs))
         return (index, revision)
     }

@@ -299,6 +299,7 @@ struct RestoreCommand {
         ]
         let plan = try await restore.run(into: target) { plan in
             let cluster = try plan.cluster.get()
+            try restore.backup?.confirmOrigin(members: plan.formerMembers)
             let own = cluster.local.peerURLs
             // The members of a backup from other machines, such as production's, are not replaced.
             let former = [plan.formerMembers, oldMembers].map { $0.flatMap(\.peerURLs) }
