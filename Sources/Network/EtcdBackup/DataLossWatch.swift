@@ -34,6 +34,9 @@ package struct DataLossWatch: Sendable {
     private var inherited: Set<String> = []
     /// The IDs of the lines that are known to have no data that this cluster has lost.
     private var unrelated: Set<String> = []
+    /// The member's line at the first listing, if the member had all of it, and the files that
+    /// recorded members and moves in it.
+    private var continued: (line: String, marks: Set<String>)?
     /// The value of `metrics.otherLines` at the last update.
     private var otherLines = 0
     private let bootstrapID: UInt64
@@ -77,6 +80,12 @@ package struct DataLossWatch: Sendable {
         if isNewCluster == nil { inherited = try await findInherited(in: listing, lineage) }
         // A line stays unrelated if its cluster gets its first data while this one runs.
         unrelated.formUnion(listing.lines.filter(listing.isEmpty).map(\.id))
+        // Without a sign of a copy, higher revisions there show that this machine was reverted.
+        if let (line, marks) = continued, line != lineage.line,
+            !listing.marks(ofLine: line, except: own).isSubset(of: marks)
+        {
+            unrelated.insert(line)
+        }
         let earlier = listing.lines.filter { line in
             line.backups.contains { CivilDate($0.name.time).unixSeconds < startSeconds }
         }
@@ -115,8 +124,7 @@ package struct DataLossWatch: Sendable {
         }
     }
 
-    /// Returns the IDs of the lines in the first listing. If the member has all that its own line
-    /// has, only a copy can add other writes to that line, which is then `unrelated`.
+    /// Returns the IDs of the lines in the first listing. Sets `continued`.
     private mutating func findInherited(in listing: StoreListing, _ lineage: BackupLineage)
         async throws -> Set<String>
     {
@@ -124,7 +132,7 @@ package struct DataLossWatch: Sendable {
         var end: ArchivePeriod?
         if let line { end = try await store.lastPeriod(of: line) }
         if end?.end ?? 0 <= lineage.index, end?.revision ?? 0 <= lineage.revision {
-            unrelated.insert(lineage.line)
+            continued = (lineage.line, listing.marks(ofLine: lineage.line, except: []))
         }
         return Set(listing.lines.map(\.id))
     }

@@ -221,7 +221,10 @@ package struct Admission: Procedure {
                 }
             }
         } catch let missing as Round.Unanswered {
-            precondition(!round.hasChangedFiles, "\(missing.query) follows a change of the files")
+            // Beside the last three states, the state `member` may change files.
+            precondition(
+                state.followsCatchUp || !round.hasChangedFiles,
+                "\(missing.query) follows a change of the files")
             openQuery = (missing.query, now)
             return .ask(missing.query)
         } catch {

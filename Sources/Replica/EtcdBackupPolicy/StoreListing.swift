@@ -37,6 +37,13 @@ package struct StoreListing: Sendable {
             })
     }
 
+    /// Returns the names of the files that record a move in a line, or other settings than `own`.
+    package func marks(ofLine id: String, except own: Set<UInt64>) -> Set<String> {
+        let prefix = "etcd-line-\(id).member-"
+        let ours: [String] = own.map { prefix + String($0, radix: 16) }
+        return names.filter { $0.hasPrefix(prefix) || DataMove($0)?.line == id }.subtracting(ours)
+    }
+
     /// Returns whether a member of a line had one of these IDs, or these settings.
     package func hasRun(_ line: BackupLine, as own: Set<UInt64>) -> Bool {
         own.contains { LossCheck.hasRun(line, as: $0, names) }

@@ -57,8 +57,8 @@ package struct AdmissionRecord: Sendable, Equatable {
     package var conflict: String?
     /// Whether a run has ended with the removal of the member, which has not served since.
     package var wasRemoved = false
-    /// The parts of its data for which the member refuses a duty, until a comparison agrees.
-    package var refusedParts: Set<DataPart> = []
+    /// The members that a majority has contradicted in each part, while this member is one of them.
+    package var verdict: [DataPart: [MemberID]] = [:]
 
     package init() {}
 
@@ -201,7 +201,11 @@ extension AdmissionRecord {
         lines.add("abstains", abstention?.rawValue)
         lines.add("abstains-at", abstentionIndex?.rawValue)
         lines.add("was-removed", wasRemoved)
-        for part in refusedParts.map(\.rawValue).sorted() { lines.add("outvoted", part) }
+        for part in DataPart.allCases {
+            for id in verdict[part] ?? [] {
+                lines.add("outvoted", "\(id.rawValue) \(part.rawValue)")
+            }
+        }
         return lines
     }
 
@@ -232,7 +236,10 @@ extension AdmissionRecord {
         abstention = Abstention(rawValue: lines["abstains"] ?? "")
         abstentionIndex = (lines["abstains-at"] as UInt64?).map { LogIndex($0) }
         wasRemoved = lines["was-removed"] ?? false
-        // Format 3 names no part.
-        refusedParts = Set(lines.all("outvoted").map { DataPart(rawValue: $0) ?? .keys })
+        for words in lines.all("outvoted").map({ $0.split(separator: " ", maxSplits: 1) }) {
+            // Format 3 names neither a member nor a part.
+            let part: DataPart = DataPart(rawValue: String(words.last ?? "")) ?? .keys
+            verdict[part, default: []].append(MemberID(UInt64(words.first ?? "") ?? 0))
+        }
     }
 }

@@ -30,7 +30,8 @@ package enum DataPart: String, CaseIterable, Sendable {
             "run `etcdctl user list` and `role get` at each member. If only the permissions of a "
                 + "role differ, delete that role and add it again. Otherwise, \(recover)"
         case .leases:
-            "the difference ends when the lease has ended on all members. To end it now, \(recover)"
+            "if you know the ID of a lease that only a minority has, revoke it through a member of "
+                + "the majority, which answers that it is not found. Otherwise, \(recover)"
         case .v2Keys:
             "if you know which v2 keys differ, set or delete them again through a member of the "
                 + "majority. Otherwise, \(recover)"

@@ -52,10 +52,6 @@ extension Replica {
             index: status.applied.rawValue, revision: v3.reader.currentRevision,
             branch: v3.lineage.branch.value, beganEmpty: v3.lineage.hasLineOfEmptyStart,
             inheritedRevision: v3.forcedRevision.withLock { $0 },
-            isEmpty: !hasKeys && v3.auth.revision <= 1,
             peers: members.list.filter { $0.id != members.localID }.map(\.id.rawValue))
     }
-
-    /// Whether a client has written keys of either API, or users of the v2 API.
-    private var hasKeys: Bool { v3.reader.currentRevision > 1 || v2State.isInUse }
 }

@@ -42,8 +42,8 @@ package struct ReplicaConfiguration: Sendable {
     package var isV2Open = false
     /// Whether this member refuses snapshots until its Raft log has been found to match a leader's.
     package var refusesSnapshots = false
-    /// The value of `Standing.refusedParts` when the member stopped.
-    package var refusedParts: Set<DataPart> = []
+    /// The value of `Standing.ownVerdict` when the member stopped. `.none` stands for this member.
+    package var verdict: [DataPart: [MemberID]] = [:]
     /// A member with a higher value is preferred as leader.
     package var leaderPriority: Int8 = 0
     /// Whether leadership also moves in cases in which etcd would keep its leader, such as a slow
@@ -151,7 +151,9 @@ package final class Replica: Sendable {
         standing.localID = localID
         standing.isAuthEnabled = v3.auth.isEnabled
         standing.isV2Open = configuration.isV2Open
-        for part in configuration.refusedParts { standing.outvoted[part] = [localID] }
+        standing.outvoted = configuration.verdict.mapValues {
+            $0.map { $0 == .none ? localID : $0 }
+        }
         status = ReplicaStatus(standing)
     }
 

@@ -88,12 +88,14 @@ package struct Standing: Sendable, Hashable {
 
     /// Returns the members that comparisons keep from a duty, each with the part that does so.
     ///
-    /// If several members differ, each in another part, they could be a majority. So the parts that
-    /// matter most choose a minority of the voters, and the others go on as they would with etcd.
-    /// One of two voters may stay excluded, so that removing a member brings no wrong data back.
+    /// If several members differ, each in another part, they could be a majority. So for requests,
+    /// the parts that matter most choose a minority of the voters, and the others go on as they
+    /// would with etcd. For the other duties, one voter is enough. One of two voters may stay
+    /// excluded, so that removing a member brings no wrong data back.
     package func excluded(from duty: Duty) -> [MemberID: DataPart] {
         var excluded: [MemberID: DataPart] = [:]
-        var places: Int = max(1, (voterCount - 1) / 2)
+        let isService: Bool = Duty.services.contains { $0.duty == duty }
+        var places: Int = max(1, (voterCount - 1) / (isService ? 2 : 1))
         for part in parts(of: duty) {
             for member in outvoted[part] ?? [] where excluded[member] == nil {
                 guard places > 0 || learners.contains(member) else { continue }
@@ -104,10 +106,9 @@ package struct Standing: Sendable, Hashable {
         return excluded
     }
 
-    /// The parts for which this member refuses a duty.
-    package var refusedParts: Set<DataPart> {
-        if outvoted.isEmpty { return [] }
-        return Set(Duty.allCases.compactMap { excluded(from: $0)[localID] })
+    /// `outvoted` if it names this member; otherwise empty. A restart must not forget it.
+    package var ownVerdict: [DataPart: [MemberID]] {
+        outvoted.values.contains { $0.contains(localID) } ? outvoted : [:]
     }
 
     /// Returns the members that may differ in a part, or in any part, in ascending order.

@@ -44,13 +44,13 @@ extension AuthStore {
     /// which members may differ.
     ///
     /// A grant replaces only the first permission with its key, and is otherwise added. That
-    /// matters if it takes access away, and another range has the same key. All releases of Go keep
+    /// matters if it takes access away, and the key has several permissions. All releases of Go keep
     /// up to six permissions in the same order.
     package func dependsOnOrder(_ request: AuthRoleGrantPermissionRequest) -> Bool {
         let all: [Permission] = state.read { $0.roles[Bytes(request.name)]?.keyPermission ?? [] }
         guard let new = request.perm, Self.holdsKeys(new), all.count > 6 else { return false }
         let sameKey: [Permission] = all.filter { $0.key == new.key }
-        return sameKey.contains { $0.rangeEnd != new.rangeEnd }
+        return sameKey.count > 1
             && sameKey.contains { $0.rangeEnd == new.rangeEnd && !new.allows($0.permType) }
     }
 }

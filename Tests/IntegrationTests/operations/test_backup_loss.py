@@ -104,6 +104,17 @@ def test_what_the_predecessor_had(start, url, tmp_path, data):
     assert "lacks the data" not in member.current_log() and not [*tmp_path.glob("backups/*.reported")]
 
 
+@pytest.mark.long
+def test_predecessor_with_only_its_root_user(start, url):
+    """As after a Helm release has been installed, deleted unused, and installed again."""
+    member = start(flags=backing_up(url), environment={"ETCD_ROOT_PASSWORD": "secret"})
+    eventually(lambda: "saved backup" in member.log(), 30, "the backup")
+    lose(member)
+    member.start()
+    eventually(lambda: "saved backup" in member.current_log(), 30, "a backup of the successor")
+    assert "lacks the data" not in member.current_log()
+
+
 def test_restore_one_by_one(closing, url):
     """Each member is restored while the others wait or run. The restored cluster has other IDs, and is lost, too."""
     cluster = closing(harness.Cluster(3, flags=backing_up(url))).start()

@@ -115,6 +115,29 @@ import Testing
         if hasOtherURLs { #expect(try await !start(line: 3, beganEmpty: false)()) }
     }
 
+    @Test(
+        "Higher revisions in a member's own line are a loss, unless a copy has marked it",
+        arguments: [true, false])
+    func ownLine(hasCopy: Bool) async throws {
+        try await backUp(line: 1)
+        let line = Locked<UInt32>(1)
+        let metrics = BackupMetrics(intervalNanoseconds: 1)
+        var watch = DataLossWatch(
+            store: store, metrics: metrics, clock: clock, logger: .silent, bootstrapID: 1,
+            intervalNanoseconds: 1_000_000_000
+        ) {
+            BackupLineage(
+                cluster: 0, member: 1, index: 1, revision: 1, branch: line.withLock { $0 })
+        }
+        try await watch.update()
+        if hasCopy { try await store.write("etcd-line-1.member-7", text: "-") }
+        try await backUp(line: 1, revision: 9)
+        line.withLock { $0 = 2 }
+        metrics.update { $0.otherLines = 1 }
+        try await watch.update()
+        #expect(metrics.reportsLoss == !hasCopy)
+    }
+
     @Test("A cluster that is back on its volumes from before a recovery is reported")
     func oldVolumes() async throws {
         try await backUp(line: 1)

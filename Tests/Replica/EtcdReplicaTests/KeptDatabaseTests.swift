@@ -82,10 +82,23 @@ struct KeptDatabaseTests {
         #expect(try disk.contents(of: "/data/member/damaged/1/snap/db").count == before.count)
     }
 
+    @Test("the record keeps who is outvoted in which part, and reads that of format 3")
+    func recordedVerdict() throws {
+        let verdict: [DataPart: [MemberID]] = [.v2Keys: [1], .authRevision: [2, 3]]
+        try RepairFiles(directory, in: disk).update { $0.verdict = verdict }
+        #expect(try AdmissionRecord.read(from: directory, in: disk)?.verdict == verdict)
+        let lines = "phase idle\noutvoted true\n"
+        try disk.replaceAtomically(
+            directory.admission, temporary: "\(directory.admission).tmp",
+            with: Array("crc32c \(CRC32C.checksum(Bytes(lines)))\n\(lines)".utf8),
+            permissions: 0o600)
+        #expect(try AdmissionRecord.read(from: directory, in: disk)?.verdict == [.keys: [.none]])
+    }
+
     @Test("an outvoted member keeps its database, but not the copy that has replaced it")
     func outvoted() throws {
         try write("a=1", index: 9, on: disk)
-        try RepairFiles(directory, in: disk).update { $0.refusedParts = [.keys] }
+        try RepairFiles(directory, in: disk).update { $0.verdict = [.keys: [1]] }
         for index: LogIndex in [20, 30] {
             try receive("a=1 b=1", index: index)
             try start(index: index)

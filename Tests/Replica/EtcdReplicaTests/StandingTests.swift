@@ -43,7 +43,7 @@ struct StandingTests {
         let own = standing([part: [1]], hasAuth: hasAuth)
         let data: Set<Duty> = services.isEmpty ? [] : [.lead, .giveData, .backUp]
         #expect(refused(own) == services.union(data))
-        #expect(own.refusedParts == (services.isEmpty ? [] : [part]))
+        #expect(own.ownVerdict == [part: [1]] && standing([part: [2]]).ownVerdict.isEmpty)
         #expect(refused(standing([part: [2]], hasAuth: hasAuth)).isEmpty)
     }
 
@@ -54,10 +54,13 @@ struct StandingTests {
             refused(standing(outvoted, hasAuth: true)) == [
                 .serveKeys, .serveLeases, .lead, .giveData, .backUp,
             ])
-        #expect(refused(standing(outvoted, hasAuth: true, of: 2)) == [.serveV2])
+        #expect(
+            refused(standing(outvoted, hasAuth: true, of: 2)) == [
+                .serveV2, .lead, .giveData, .backUp,
+            ])
     }
 
-    @Test("no duty is refused by more than a minority, whatever differs", arguments: 1...4)
+    @Test("no request is refused by more than a minority, whatever differs", arguments: 1...4)
     func minority(seed: UInt64) {
         var random = RandomSource(seed: seed)
         for _ in 0..<300 {
@@ -69,7 +72,8 @@ struct StandingTests {
                 let wrong = voters.shuffled(using: &random).prefix((voters.count - 1) / 2)
                 all.outvoted[part] = wrong.sorted() + [99]
             }
-            for duty in Duty.allCases {
+            #expect(voters.contains { all.excluded(from: .giveData)[$0] == nil })
+            for (duty, _) in Duty.services {
                 #expect(2 * voters.count { all.excluded(from: duty)[$0] != nil } < voters.count)
             }
             let (keys, leases) = (all.excluded(from: .serveKeys), all.excluded(from: .serveLeases))

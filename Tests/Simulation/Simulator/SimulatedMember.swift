@@ -294,7 +294,7 @@ final class SimulatedMember {
         var configuration = ReplicaConfiguration(
             name: name, clientURLs: [clientURL])
         configuration.refusesSnapshots = start?.local.disk.record.conflict != nil
-        if comparesKeys { configuration.refusedParts = start?.local.disk.record.refusedParts ?? [] }
+        if comparesKeys { configuration.verdict = start?.local.disk.record.verdict ?? [:] }
         configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries

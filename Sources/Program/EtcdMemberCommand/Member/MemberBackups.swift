@@ -1,5 +1,6 @@
 //  Scheduled backups of a running member (`--backup-url`).
 
+import EtcdAuth
 import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
@@ -29,6 +30,8 @@ struct MemberBackups: Sendable {
     let bootstrapID: UInt64
     /// The peer and client URLs that the member advertises.
     let advertisedURLs: [String]
+    /// Whether the member enables authentication by itself.
+    let enablesAuth: Bool
     let replica: Replica
     let transport: PeerTransport
     let handler: RequestHandler
@@ -76,7 +79,7 @@ struct MemberBackups: Sendable {
                 group.addTask { await run(watch) }
                 group.addTask { await extendArchive(in: store) }
                 var record = EmptyLineRecord(store: store)
-                try? await record.update(replica.backupLineage)
+                try? await record.update(lineageWithEmptiness)
                 group.addTask { [record] in await run(record) }
                 await makeBackups(in: store, after: move)
             }
@@ -163,16 +166,29 @@ struct MemberBackups: Sendable {
         }
     }
 
+    /// The users that members add by themselves are no data, because a successor adds them again.
+    private var lineageWithEmptiness: BackupLineage {
+        let auth: AuthStore = replica.v3.auth
+        func isAutomatic(_ name: String) -> Bool {
+            enablesAuth && (name == AuthStore.root || name.hasPrefix(SetupUser.memberPrefix))
+        }
+        var lineage: BackupLineage = replica.backupLineage
+        lineage.isEmpty =
+            lineage.revision <= 1 && !replica.v2State.isInUse
+            && (auth.userNames + auth.roleNames).allSatisfy(isAutomatic)
+        return lineage
+    }
+
     private func run(_ record: EmptyLineRecord) async {
         var record = record
         while !record.isSettled, !Task.isCancelled {
-            let hasFailed = await (try? record.update(replica.backupLineage)) == nil
+            let hasFailed = await (try? record.update(lineageWithEmptiness)) == nil
             try? await Task.sleep(for: .milliseconds(hasFailed ? 1_000 : 20))
         }
         // A stop may follow the first write at once.
         await Task { [record] in
             var last = record
-            if !last.isSettled { try? await last.update(replica.backupLineage) }
+            if !last.isSettled { try? await last.update(lineageWithEmptiness) }
         }.value
     }
 

@@ -114,6 +114,7 @@ struct MemberComponents: Sendable {
                 directory: DataDirectory(config), bootstrapID: config.bootstrapID.rawValue,
                 advertisedURLs: (config.initialAdvertisePeerURLs + config.advertiseClientURLs).map(
                     \.text),
+                enablesAuth: config.rootPassword != nil || tls.setupUser != nil,
                 replica: replica, transport: transport, handler: handler,
                 loop: loops.clients.next(),
                 clock: clock, logger: logger)

@@ -189,7 +189,7 @@ struct MemberStart: AdmissionHost {
         configuration.refusesSnapshots = admission.local.disk.record.conflict != nil
         // Without comparisons, nothing would end the refusal.
         if config.compareMilliseconds > 0 {
-            configuration.refusedParts = admission.local.disk.record.refusedParts
+            configuration.verdict = admission.local.disk.record.verdict
         }
         if config.backup?.archiveNanoseconds != nil { configuration.archive = ArchiveBuffer() }
         let files = PosixFileSystem()

@@ -92,7 +92,7 @@ struct MemberWatch: AdmissionState {
         }
         followAbstention(local)
         // After a write error, the next step tries again.
-        try? local.disk.update { $0.refusedParts = status.standing.refusedParts }
+        try? local.disk.update { $0.verdict = status.standing.ownVerdict }
         conflictSince = status.conflictsWithLeader ? conflictSince ?? round.now : nil
         // A round may run several times, and must not read all keys each time.
         if updateOwnHash() { return .wait(milliseconds: 0, notice) }

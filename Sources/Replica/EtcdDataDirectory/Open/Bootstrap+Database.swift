@@ -108,7 +108,7 @@ extension Bootstrap {
         let continuity = try Continuity(
             ofDatabase: received, saved: file?.data ?? .empty, after: backend,
             v2Keys: isComparable == true ? v2Keys?.image : nil,
-            isContradicted: !RepairFiles(directory, in: backend.fileSystem).record.refusedParts
+            isContradicted: !RepairFiles(directory, in: backend.fileSystem).record.verdict
                 .isEmpty)
         let isIntact = backend.views.corruption == nil
         backend.close()

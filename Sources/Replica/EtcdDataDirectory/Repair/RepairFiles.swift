@@ -266,7 +266,7 @@ package struct RepairFiles: Sendable {
             begin(.emptying, corruption, in: &record, at: unixSeconds)
             record.rejoin = rejoin
             record.founder = nil
-            record.refusedParts = []
+            record.verdict = [:]
         }
         try resume()
     }
@@ -328,7 +328,7 @@ package struct RepairFiles: Sendable {
             $0.rejoin = nil
             $0.replacement = nil
             $0.wasRemoved = false
-            $0.refusedParts = []
+            $0.verdict = [:]
         }
     }
 

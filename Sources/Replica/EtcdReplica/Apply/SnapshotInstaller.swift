@@ -105,7 +105,7 @@ struct SnapshotInstaller {
         let continuity = try Continuity(
             ofDatabase: received, saved: snapshot.data, after: v3.backend,
             v2Keys: keys.isCurrent && !v2.isReplaying ? keys.image : nil,
-            isContradicted: !replica.status.standing.refusedParts.isEmpty)
+            isContradicted: !replica.status.standing.ownVerdict.isEmpty)
         // A corrupted database explains any difference.
         guard v3.backend.views.corruption == nil,
             let reason = keptDatabases.reasonToKeep(after: continuity)

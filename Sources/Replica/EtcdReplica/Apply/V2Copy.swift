@@ -87,7 +87,7 @@ final class V2Copy {
 
     /// Ends the replay. Call it after applying the last entry that the restored v2 store contains.
     func finishReplay() {
-        precondition(replayEnd == state.index, "the replay ends at the last entry of the copy")
+        precondition(keys.status.index == state.index, "the copy has changed during its replay")
         replayEnd = nil
         let wasCurrent = keys.isCurrent
         keys.finishReplay(in: state.term, membership: members.snapshot)
@@ -170,7 +170,6 @@ final class V2Copy {
         guard !keys.isCurrent, sent.status.index >= keys.lastOtherChange else { return }
         do {
             let copy = try updatedCopy(sent, applier)
-            precondition(copy.status.index == state.index, "the copy has missed entries")
             defer {
                 reopenRecords()
                 if keys.isCurrent { records.follow(keys) }

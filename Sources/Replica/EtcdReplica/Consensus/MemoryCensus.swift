@@ -69,7 +69,7 @@ struct MemoryCensus {
         let receivers = ids.sorted().filter {
             observe($0, hasLeader: raft.leader != .none, isDue: isDue)
         }
-        precondition(Set(peers.keys) == ids, "the census has each peer, and no former one")
+        precondition((0...electionTicks).contains(ticksUntilReport), "a report would be late")
         publish(raft, isCurrent: isCurrent)
         guard memory.limit < MemoryReport.bytesMax else { return [] }
         let report = MemoryReport(

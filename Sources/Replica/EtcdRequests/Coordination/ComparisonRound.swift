@@ -35,6 +35,8 @@ struct ComparisonRound: Sendable {
 
     /// How long this member has needed for its own hash.
     private(set) var hashMilliseconds: UInt64 = 0
+    /// Whether to warn about each peer that returns no hash, as etcd's checks do.
+    var logsFailures: Bool = false
     private let handler: RequestHandler
     private let logger: Logger
     private let members: [Member]
@@ -156,7 +158,8 @@ struct ComparisonRound: Sendable {
             else { return }
             statuses[peer] = PeerRevisions(
                 applied: LogIndex(status.raftAppliedIndex), keys: header.revision, auth: nil)
-        case .failed(let error) where isAtStartup:
+        case .failed(let error) where logsFailures:
+            guard case .askingHashes = stage else { return }
             logger.warning(
                 "failed to get hash kv from peer",
                 metadata: [
@@ -188,7 +191,8 @@ struct ComparisonRound: Sendable {
                 hash: own, isComparable: true, authRevision: authRevision),
             peers: peers, own: own, hashedIndex: hashedIndex,
             currentRevision: isAtStartup ? .max : handler.v3.reader.currentRevision,
-            isAmbiguous: differs && isAmbiguous(own))
+            isAmbiguous: differs && isAmbiguous(own),
+            currentCompaction: isAtStartup ? .max : handler.v3.reader.compactRevision)
     }
 
     /// Returns whether healthy members may have other hashes. That is so at a revision without

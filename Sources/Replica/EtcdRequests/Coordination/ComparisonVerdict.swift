@@ -33,6 +33,8 @@ struct ComparisonReadings: Sendable {
     let currentRevision: Int64
     /// Whether a healthy member may have another hash than `own`.
     let isAmbiguous: Bool
+    /// The revision of this member's last compaction after the last barrier.
+    var currentCompaction: Int64 = .max
 }
 
 /// What the rounds so far have found. Neither table has an empty list.
@@ -66,8 +68,18 @@ struct ComparisonVerdict {
 extension ComparisonReadings {
     var members: [MemberReading] { [local] + peers }
 
-    /// The result for the v3 keys if copies have a vote, too.
-    var keysByAllVoters: ComparisonVerdict.Result { compare(.keys, countsCopies: true).result }
+    /// The result for etcd's checks: copies have a vote, and a compaction that this member lacks is
+    /// a difference.
+    var keysByAllVoters: ComparisonVerdict.Result {
+        var comparison = HashComparison<MemberID>(voters: members.count { !$0.isLearner })
+        for member in members {
+            let isAhead: Bool = member.hash?.compactRevision ?? 0 > max(0, currentCompaction)
+            guard let state = isAhead && member.id != local.id ? .ahead : state(ofKeys: member)
+            else { continue }
+            comparison.add(member.id, isLearner: member.isLearner, state)
+        }
+        return comparison.result
+    }
 
     /// Returns the result of the round.
     ///

@@ -36,7 +36,7 @@ package struct CorruptionChecks: Sendable {
 
     private var periodic: Check
     private var afterCompaction: Check
-    /// The latest compaction after which all members had the same hash.
+    /// The latest compaction after which a round has found no difference.
     private var checkedCompaction: Int64 = 0
 
     /// - Parameters:
@@ -49,6 +49,9 @@ package struct CorruptionChecks: Sendable {
 
     var wakeAt: Instant? { [periodic.dueAt, afterCompaction.dueAt].compactMap(\.self).min() }
 
+    /// Whether the present round is for one of the checks.
+    var isRunning: Bool { periodic.isRunning || afterCompaction.isRunning }
+
     /// Returns whether a round must begin now. If so, call `end` after it.
     mutating func begin(_ now: Instant, _ handler: RequestHandler, _ logger: Logger) -> Bool {
         let leads: Bool = handler.status.raftState == .leader
@@ -60,7 +63,7 @@ package struct CorruptionChecks: Sendable {
             afterCompaction.isRunning = handler.v3.reader.compactRevision > checkedCompaction
             if !afterCompaction.isRunning { logFinish(hashes: 0, logger) }
         }
-        return periodic.isRunning || afterCompaction.isRunning
+        return isRunning
     }
 
     /// Takes the result of any round; `nil` if it has failed.
@@ -111,12 +114,13 @@ package struct CorruptionChecks: Sendable {
             }
             return
         }
+        // A peer that is down must not make the others read their keys in each period.
+        checkedCompaction = own.compactRevision
         var metadata: Logger.Metadata = [
             "number-of-peers-checked": "\(compared.count)", "revision": "\(own.compactRevision)",
         ]
         if compared.count == readings.peers.count {
             logger.info("successfully checked hash on whole cluster", metadata: metadata)
-            checkedCompaction = own.compactRevision
         } else {
             metadata["number-of-peers"] = "\(readings.peers.count)"
             logger.warning(

@@ -186,8 +186,9 @@ package struct KeyComparison: CoordinatedProcedure {
         -> CoordinatorStep<Outcome>
     {
         precondition(wakeAt == nil, "a timer would interrupt the round")
-        let round = ComparisonRound(
+        var round = ComparisonRound(
             at: point, amongAtStartup: membersAtStartup, handler: handler, logger: logger, now: now)
+        round.logsFailures = checks.isRunning || membersAtStartup != nil
         phase = .comparing(round)
         return .ask(round.firstQuery)
     }

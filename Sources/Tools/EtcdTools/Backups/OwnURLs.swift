@@ -76,7 +76,8 @@ struct OwnURLs {
     }
 
     /// Returns whether only a copy can have caused the report that a line lacks data. The IDs in
-    /// the names of its backups show that its cluster is the original.
+    /// the names of its backups show that its cluster is the original, and its first revision that it
+    /// has not started empty.
     func isWronglyReported(_ line: BackupLine, foreign: Set<String>) -> Bool {
         let others = listing.lines.filter {
             $0.id != line.id && $0.newest.name.cluster == line.newest.name.cluster
@@ -85,6 +86,7 @@ struct OwnURLs {
             && others.contains {
                 foreign.contains($0.id)
                     && (ids.contains(where: line.newest.name.isMade)
+                        && line.backups[0].name.revision >= $0.backups[0].name.revision
                         || line.backups[0].name.time < $0.newest.name.time)
             }
     }

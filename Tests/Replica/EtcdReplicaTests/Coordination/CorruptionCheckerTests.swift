@@ -157,7 +157,7 @@ struct CorruptionCheckerTests {
         ([2: latest(8), 3: latest(8)], [1]),
         ([2: latest(7), 3: latest(7, at: 6)], [3]),
         // The leader has lost revisions that both followers have.
-        ([2: latest(7, at: 6), 3: latest(7, at: 7)], [1]),
+        ([2: latest(7, at: 6), 3: hash(9, compacted: 2)], [1]),
         ([2: latest(8)], [.none]),
         ([2: latest(8), 3: latest(9)], [.none]),
     ]
@@ -387,7 +387,7 @@ struct CorruptionCheckerTests {
         ([2: 7], [], "was not able to check all peers"),
     ]
 
-    @Test("a compaction is compared until all members have agreed", arguments: comparisons)
+    @Test("a compaction is compared once, or while the keys differ", arguments: comparisons)
     func compactions(others: [MemberID: UInt32], alarms: [MemberID], text: String) {
         var member = V2Member(members: cluster)
         member.fixture.follow(1)
@@ -405,6 +405,6 @@ struct CorruptionCheckerTests {
         hashes.run(&checker)
         #expect(self.alarms(of: member.fixture) == alarms && log.count(containing: text) > 0)
         hashes.run(&checker)
-        #expect(hashes.requested == (others == [2: 7, 3: 7] ? [2, 3] : [2, 3, 2, 3]))
+        #expect(hashes.requested == (alarms.isEmpty ? [2, 3] : [2, 3, 2, 3]))
     }
 }

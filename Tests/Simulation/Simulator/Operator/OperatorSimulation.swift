@@ -227,7 +227,7 @@ package final class OperatorSimulation {
                 && listed.isLearner == (member === learner) && own.status.leader == leader.id
                 && own.status.applied == known.status.committed
                 && member.start?.local.isRepairing == false
-                && own.status.standing.refusedParts.isEmpty
+                && own.status.standing.ownVerdict.isEmpty
                 && cluster.members.count { $0.id == member.id } == 1
         }
     }
