@@ -95,6 +95,26 @@ def test_role_and_v2_name_together(closing):
     assert_all_serve(members)
 
 
+@pytest.mark.long
+def test_names_of_users_that_are_not_utf_8(closing):
+    """etcd accepts such names from its clients, and keeps them apart."""
+    members = ours, etcd, _ = closing(cluster_of(needs(ETCD34))).start().members
+    restart(ours, OURS)
+    call(etcd, "Range", key="any")
+    with Client(etcd.client) as client:
+        for name in (b"m\xfcller", b"m\xf6ller"):
+            for method, fields in {"UserAdd": (b"p", b""), "RoleAdd": (), "UserGrantRole": (name,)}.items():
+                assert client.raw(METHODS[method].path, message(name, *fields)).ok
+    call(ours, "Range", key="any")
+    assert_no_difference(members)
+    for member in members:
+        restart(member, OURS)
+    assert_all_serve(members)
+    for member in members:
+        with Client(member.client) as client:
+            assert len(comparing.listed(client, "UserList")) == 2
+
+
 def import_files(member):
     keys = [{"key": key, "value_base64": base64.b64encode(value).decode()} for key, value in FILES.items()]
     return subprocess.run([harness.OURS, "ctl", "--endpoints", member.client, "import", "--v2", "-", "--yes"],
