@@ -172,7 +172,7 @@ def assert_same(members, **options):
 
 # Real differences
 
-LEASE, LEASE_TTL = 0x1234, 98_765_432
+LEASE, OTHER_LEASE = 0x1234, 0x1122334455667788
 ROOT = ("root", "p")
 # For each difference: the part in which it is reported, and the bytes before and after.
 PLANTS = {
@@ -182,7 +182,7 @@ PLANTS = {
     "permission": ("users", b"planted range", b"qlanted range"),
     "permission type": ("users", message(2, b"planted range"), message(1, b"planted range")),
     "role of a user": ("users", b"\x1a\x06role-a", b"\x1a\x06role-b"),
-    "lease": ("leases", message(LEASE, LEASE_TTL), message(LEASE, LEASE_TTL + 1)),
+    "lease": ("leases", message(OTHER_LEASE), message(OTHER_LEASE + 1)),
     "v2 value": ("v2 keys", b"planted text", b"qlanted text"),
     "v2 value beyond ASCII": ("v2 keys", "北京".encode(), "南京".encode()),
     "v2 name beyond ASCII": ("v2 keys", "münchen".encode(), "mönchen".encode()),
@@ -193,7 +193,8 @@ def prepare(cluster, has_auth=False):
     """Lets a new cluster of etcd write what `plant` changes, and stops it. etcd's database has no checksums."""
     first = cluster.start().members[0]
     call(first, "Put", key="key", value="planted value")
-    call(first, "LeaseGrant", ID=LEASE, TTL=LEASE_TTL)
+    for lease in (LEASE, OTHER_LEASE):
+        call(first, "LeaseGrant", ID=lease, TTL=3600)
     for role in ("root", "role-a", "role-b"):
         call(first, "RoleAdd", name=role)
     for user, role in [("root", "root"), ("u", "role-a")]:
@@ -213,8 +214,11 @@ def prepare(cluster, has_auth=False):
     for member in cluster.members:
         call(member, "Range", key="last", metadata=as_root(member) if has_auth else ())
     cluster.auth_revision = int(re.search(r"(?m)^etcd_debugging_auth_revision (\d+)", metrics(first))[1])
-    for member in cluster.members:
+    # After a change of the leader, a stopped member would lack an entry, and get a copy of a peer's database.
+    leader = cluster.leader()
+    for member in cluster.followers():
         member.terminate()
+    leader.terminate()
     return cluster
 
 
@@ -241,6 +245,8 @@ def plant(cluster, member, name):
     path = max(pathlib.Path(member.data_dir).glob("member/snap/*.snap")) if is_v2 else paths(member, "database")[0]
     assert old in (content := path.read_bytes())
     content = content.replace(old, new)
+    if part == "leases":
+        content = content.replace(*(struct.pack(">Q", OTHER_LEASE + step) for step in (0, 1)))
     if is_v2:
         # The file has two fields: a checksum, and the snapshot.
         snapshot = content[read_varint(content, read_varint(content, 1)[1] + 1)[1]:]

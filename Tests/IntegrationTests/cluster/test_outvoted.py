@@ -7,7 +7,7 @@ import pytest
 import comparing
 import harness
 import releases
-from auth_tools import CHEAP, enable_v3
+from auth_tools import CHEAP, basic, enable_v3
 from backup_tools import await_backups, backing_up
 from comparing import LEASE, REFUSAL, call, plant, prepare, start_ours, wait_for_report
 from corruption import SECONDS, has_moved_files, put, read, wait_for_log
@@ -154,10 +154,11 @@ def refused_by(member, metadata=()):
         return isinstance(first, Answer)
 
     def refuses_v2(answer):
-        # With v3 users, the v2 API needs credentials unless --enable-v2 is given.
-        assert answer.status in (200, 201, 401) or answer.status == 500 and REFUSAL in answer.json()["cause"], answer
+        assert answer.status in (200, 201) or answer.status == 500 and REFUSAL in answer.json()["cause"], answer
         return answer.status == 500
 
+    # With v3 users, the v2 API needs credentials unless --enable-v2 is given.
+    v2 = {"headers": basic(*comparing.ROOT) if metadata else ()}
     leased = {"key": "leased", "lease": LEASE}
     with Client(member.client) as client:
         kinds = {
@@ -167,7 +168,8 @@ def refused_by(member, metadata=()):
             "leases": [is_refused("LeaseGrant", TTL=3600), is_refused("LeaseLeases"),
                        is_refused("LeaseTimeToLive", ID=LEASE), is_refused("Put", **leased),
                        is_refused("Txn", success=[{"request_put": leased}])],
-            "v2": [refuses_v2(member.get("/key")), refuses_v2(member.put("/k", "1"))],
+            "v2": [refuses_v2(member.request("GET", "/v2/keys/key", **v2)),
+                   refuses_v2(member.request("PUT", "/v2/keys/k?value=1", **v2))],
             "probes": [member.request("GET", page).status != 200 for page in ("/health", "/readyz")],
         }
     assert all(len(set(refusals)) == 1 for refusals in kinds.values()), kinds

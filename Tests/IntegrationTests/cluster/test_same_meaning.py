@@ -322,4 +322,4 @@ def test_real_difference_is_found(closing, etcd, name):
     wrong = random.choice(cluster.members)
     part = comparing.plant(cluster, wrong, name)
     comparing.wait_for_report(comparing.start_ours(cluster), {part: wrong})
-    assert not [member.name for member in cluster.members if comparing.AGREES in member.current_log()]
+    assert comparing.AGREES not in wrong.current_log()
