@@ -479,7 +479,7 @@ folder(
         tests(
             "EtcdAuthTests",
             [
-                "EtcdAuth", "EtcdBackend", "EtcdProto", "RuntimeCore", "RuntimePosix",
+                "EtcdAuth", "EtcdBackend", "EtcdProto", "Protobuf", "RuntimeCore", "RuntimePosix",
                 .product(name: "Crypto", package: "swift-crypto"),
             ]),
         tests(

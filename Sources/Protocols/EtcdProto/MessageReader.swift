@@ -15,8 +15,8 @@ package struct MessageReader: FieldVisitor {
         /// For messages from clients and peers.
         case strict
         /// For data that a member has already written to its WAL or database, and that must be
-        /// accepted. etcd accepts any bytes as text, so invalid UTF-8 is repaired, in the same way
-        /// on every member.
+        /// accepted. etcd accepts any bytes as text, and tells such names apart, so strings are
+        /// `ExactText`.
         case stored
     }
 
@@ -213,9 +213,9 @@ package struct MessageReader: FieldVisitor {
         let field = number
         let content = takeBytes()
         if let text = content.withUnsafeBytes({ String(validating: $0, as: UTF8.self) }) {
-            return text
+            if strictness != .stored || !ExactText.hasEscape(text) { return text }
         }
-        if strictness == .stored { return content.text }
+        if strictness == .stored { return ExactText.text(content.array) }
         fail(.invalidText(field: field))
         return ""
     }

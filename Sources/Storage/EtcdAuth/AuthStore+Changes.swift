@@ -46,7 +46,7 @@ extension AuthStore {
     package func addUser(_ request: AuthUserAddRequest, in backend: Backend) throws(AuthError) {
         if let error = Self.rejection(ofName: request.name, ifEmpty: .userEmpty) { throw error }
         try state.write { state throws(AuthError) in
-            if state.users[Bytes(request.name)] != nil { throw .userExists }
+            if state.users[ExactText.bytes(request.name)] != nil { throw .userExists }
             let options = request.options ?? UserAddOptions()
             let password =
                 options.noPassword
@@ -54,11 +54,12 @@ extension AuthStore {
                 : try hashToKeep(
                     request.password, request.hashedPassword, request.name, state.revision)
             let user = User(
-                name: Bytes(request.name), password: password, roles: [], options: options)
-            AuthStore.set(user, Bytes(request.name), &state, backend)
+                name: ExactText.bytes(request.name), password: password, roles: [], options: options
+            )
+            AuthStore.set(user, ExactText.bytes(request.name), &state, backend)
             incrementRevision(&state, backend)
             // Tokens of a deleted user with the same name must not become valid again.
-            state.loginsOfUserValidFrom[Bytes(request.name)] = state.revision
+            state.loginsOfUserValidFrom[ExactText.bytes(request.name)] = state.revision
         }
     }
 
@@ -68,13 +69,13 @@ extension AuthStore {
     package func deleteUser(_ name: String, in backend: Backend) throws(AuthError) {
         try state.write { state throws(AuthError) in
             if state.isEnabled, AuthStore.isRoot(name) { throw .invalidManagement }
-            guard let user = state.users.removeValue(forKey: Bytes(name)) else {
+            guard let user = state.users.removeValue(forKey: ExactText.bytes(name)) else {
                 throw .userNotFound
             }
             state.memoryBytes -= user.memoryBytes
-            backend.delete(AuthStore.users, key: Bytes(name))
-            state.tokens.discard(user: Bytes(name))
-            state.loginsOfUserValidFrom[Bytes(name)] = nil
+            backend.delete(AuthStore.users, key: ExactText.bytes(name))
+            state.tokens.discard(user: ExactText.bytes(name))
+            state.loginsOfUserValidFrom[ExactText.bytes(name)] = nil
             incrementRevision(&state, backend)
         }
     }
@@ -85,15 +86,15 @@ extension AuthStore {
         _ request: AuthUserChangePasswordRequest, in backend: Backend
     ) throws(AuthError) {
         try state.write { state throws(AuthError) in
-            guard var user = state.users[Bytes(request.name)] else { throw .userNotFound }
+            guard var user = state.users[ExactText.bytes(request.name)] else { throw .userNotFound }
             if user.options?.noPassword != true {
                 user.password = try hashToKeep(
                     request.password, request.hashedPassword, request.name, state.revision)
             }
-            AuthStore.set(user, Bytes(request.name), &state, backend)
-            state.tokens.discard(user: Bytes(request.name))
+            AuthStore.set(user, ExactText.bytes(request.name), &state, backend)
+            state.tokens.discard(user: ExactText.bytes(request.name))
             incrementRevision(&state, backend)
-            state.loginsOfUserValidFrom[Bytes(request.name)] = state.revision
+            state.loginsOfUserValidFrom[ExactText.bytes(request.name)] = state.revision
         }
     }
 
@@ -103,14 +104,16 @@ extension AuthStore {
         throws(AuthError)
     {
         try state.write { state throws(AuthError) in
-            guard var user = state.users[Bytes(request.user)] else { throw .userNotFound }
-            guard AuthStore.isRoot(request.role) || state.roles[Bytes(request.role)] != nil else {
+            guard var user = state.users[ExactText.bytes(request.user)] else { throw .userNotFound }
+            guard
+                AuthStore.isRoot(request.role) || state.roles[ExactText.bytes(request.role)] != nil
+            else {
                 throw .roleNotFound
             }
             if user.holds(request.role) { return }
             user.roles.append(request.role)
-            user.roles.sort { Bytes($0) < Bytes($1) }
-            AuthStore.set(user, Bytes(request.user), &state, backend)
+            user.roles.sort { ExactText.bytes($0) < ExactText.bytes($1) }
+            AuthStore.set(user, ExactText.bytes(request.user), &state, backend)
             incrementRevision(&state, backend)
         }
     }
@@ -126,12 +129,12 @@ extension AuthStore {
             if state.isEnabled, AuthStore.isRoot(request.name), AuthStore.isRoot(request.role) {
                 throw .invalidManagement
             }
-            guard var user = state.users[Bytes(request.name)] else { throw .userNotFound }
+            guard var user = state.users[ExactText.bytes(request.name)] else { throw .userNotFound }
             guard let position = user.roles.firstIndex(where: { $0.isExactly(request.role) }) else {
                 throw .roleNotGranted
             }
             user.roles.remove(at: position)
-            AuthStore.set(user, Bytes(request.name), &state, backend)
+            AuthStore.set(user, ExactText.bytes(request.name), &state, backend)
             incrementRevision(&state, backend)
         }
     }
@@ -139,7 +142,7 @@ extension AuthStore {
     /// Returns the names of a user's roles, sorted.
     package func roles(of name: String) throws(AuthError) -> [String] {
         try state.read { state throws(AuthError) in
-            guard let user = state.users[Bytes(name)] else { throw .userNotFound }
+            guard let user = state.users[ExactText.bytes(name)] else { throw .userNotFound }
             return user.roles
         }
     }
@@ -151,8 +154,9 @@ extension AuthStore {
     package func addRole(_ name: String, in backend: Backend) throws(AuthError) {
         if let error = Self.rejection(ofName: name, ifEmpty: .roleEmpty) { throw error }
         try state.write { state throws(AuthError) in
-            if state.roles[Bytes(name)] != nil { throw .roleExists }
-            AuthStore.set(AuthRole(name: Bytes(name)), Bytes(name), &state, backend)
+            if state.roles[ExactText.bytes(name)] != nil { throw .roleExists }
+            AuthStore.set(
+                AuthRole(name: ExactText.bytes(name)), ExactText.bytes(name), &state, backend)
             incrementRevision(&state, backend)
         }
     }
@@ -163,11 +167,11 @@ extension AuthStore {
     package func deleteRole(_ name: String, in backend: Backend) throws(AuthError) {
         try state.write { state throws(AuthError) in
             if state.isEnabled, AuthStore.isRoot(name) { throw .invalidManagement }
-            guard let role = state.roles.removeValue(forKey: Bytes(name)) else {
+            guard let role = state.roles.removeValue(forKey: ExactText.bytes(name)) else {
                 throw .roleNotFound
             }
             state.memoryBytes -= role.memoryBytes
-            backend.delete(AuthStore.roles, key: Bytes(name))
+            backend.delete(AuthStore.roles, key: ExactText.bytes(name))
             for holder in state.users.keys.sorted() {
                 guard var user = state.users[holder], user.holds(name) else { continue }
                 user.roles.removeAll { $0.isExactly(name) }
@@ -189,7 +193,7 @@ extension AuthStore {
         permission.rangeEnd = Bytes(permission.rangeEnd.array)
         guard AuthStore.holdsKeys(permission) else { throw .invalidManagement }
         try state.write { state throws(AuthError) in
-            guard var role = state.roles[Bytes(request.name)] else { throw .roleNotFound }
+            guard var role = state.roles[ExactText.bytes(request.name)] else { throw .roleNotFound }
             // As in etcd, only the first permission with this key is compared. A permission with
             // the same key and another range end is added, and the existing one stays.
             let first = role.keyPermission.firstIndex { $0.key >= permission.key }
@@ -200,7 +204,7 @@ extension AuthStore {
             } else {
                 role.keyPermission.addInOrderOfEtcd(permission)
             }
-            AuthStore.set(role, Bytes(request.name), &state, backend)
+            AuthStore.set(role, ExactText.bytes(request.name), &state, backend)
             incrementRevision(&state, backend)
         }
     }
@@ -219,13 +223,13 @@ extension AuthStore {
         _ request: AuthRoleRevokePermissionRequest, in backend: Backend
     ) throws(AuthError) {
         try state.write { state throws(AuthError) in
-            guard var role = state.roles[Bytes(request.role)] else { throw .roleNotFound }
+            guard var role = state.roles[ExactText.bytes(request.role)] else { throw .roleNotFound }
             let count = role.keyPermission.count
             role.keyPermission.removeAll {
                 $0.key == request.key && $0.rangeEnd == request.rangeEnd
             }
             if role.keyPermission.count == count { throw .permissionNotGranted }
-            AuthStore.set(role, Bytes(request.role), &state, backend)
+            AuthStore.set(role, ExactText.bytes(request.role), &state, backend)
             incrementRevision(&state, backend)
         }
     }
@@ -234,7 +238,7 @@ extension AuthStore {
     /// of its stored permissions.
     package func permissions(of name: String) throws(AuthError) -> [Permission] {
         try state.read { state throws(AuthError) in
-            guard let role = state.roles[Bytes(name)] else { throw .roleNotFound }
+            guard let role = state.roles[ExactText.bytes(name)] else { throw .roleNotFound }
             if AuthStore.isRoot(name) {
                 return [Permission(permType: .readwrite, key: .empty, rangeEnd: Bytes([0]))]
             }
@@ -247,7 +251,7 @@ extension AuthStore {
     /// Returns an error if the name of a user or role cannot be a key of the database.
     package static func rejection(ofName name: String, ifEmpty: AuthError) -> AuthError? {
         if name.isEmpty { return ifEmpty }
-        return name.utf8.count > Backend.keyBytesMax ? .nameTooLong : nil
+        return ExactText.bytes(name).count > Backend.keyBytesMax ? .nameTooLong : nil
     }
 
     // MARK: private steps
@@ -265,7 +269,7 @@ extension AuthStore {
         if !password.isEmpty, hashed.isEmpty {
             guard
                 let hash = PasswordHash.derive(
-                    password, seed: "\(revision) \(user)", cost: bcryptCost)
+                    ExactText.bytes(password).text, seed: "\(revision) \(user)", cost: bcryptCost)
             else {
                 throw .noPasswordUser
             }
@@ -282,7 +286,9 @@ extension AuthStore {
         let old = state.users.updateValue(user, forKey: name)
         state.memoryBytes += user.memoryBytes - (old?.memoryBytes ?? 0)
         var bytes: [UInt8] = []
-        user.encode(into: &bytes)
+        User(name: user.name, password: user.password).encode(into: &bytes)
+        for role in user.roles { bytes.appendField(3, ExactText.bytes(role)) }
+        User(options: user.options).encode(into: &bytes)
         backend.put(users, key: name, value: Bytes(bytes))
     }
 

@@ -21,7 +21,9 @@ extension AuthStore {
             var sum: UInt32 = 0
             for (name, user) in state.users {
                 sum &+= checksum(1, name)
-                for role in Set(user.roles.map { Bytes($0) }) { sum &+= checksum(2, name, role) }
+                for role in Set(user.roles.map { ExactText.bytes($0) }) {
+                    sum &+= checksum(2, name, role)
+                }
             }
             for (name, role) in state.roles {
                 sum &+= checksum(3, name)
@@ -44,8 +46,8 @@ extension AuthStore {
     /// which members may differ.
     ///
     /// A grant replaces only the first permission with its key, and is otherwise added. That
-    /// matters if it takes access away, and the key has several permissions. All releases of Go keep
-    /// up to six permissions in the same order.
+    /// matters if it takes access away, and the key has several permissions. All releases of Go
+    /// keep up to six permissions in the same order.
     package func dependsOnOrder(_ request: AuthRoleGrantPermissionRequest) -> Bool {
         let all: [Permission] = state.read { $0.roles[Bytes(request.name)]?.keyPermission ?? [] }
         guard let new = request.perm, Self.holdsKeys(new), all.count > 6 else { return false }

@@ -13,28 +13,37 @@ extension AuthStore {
     /// May run bcrypt; never call it on an event loop.
     package func withoutCredentials(_ data: Bytes) -> Bytes {
         guard !data.isEmpty, !Self.keyRequestTags.contains(data[0]),
-            case .internalRequest(var request)? = try? EntryPayload.decode(data)
+            case .internalRequest(let request)? = try? EntryPayload.decode(data)
         else { return data }
+        var redacted: [UInt8] = []
+        /// Appends a message. The encoder does not know `ExactText`, but a repeated field wins.
+        func append(_ number: Int, _ message: some ProtobufMessage, _ field: Int, name: String) {
+            var content: [UInt8] = []
+            message.encode(into: &content)
+            if ExactText.hasEscape(name) { content.appendField(field, ExactText.bytes(name)) }
+            redacted.appendField(number, Bytes(content))
+        }
+        if let header = request.header { append(100, header, 2, name: header.username) }
         switch request.kind {
         case .authenticate(let login):
-            request.kind = .authenticate(InternalAuthenticateRequest(name: login.name))
+            append(1_012, InternalAuthenticateRequest(name: login.name), 1, name: login.name)
         case .authUserAdd(var user):
             replace(&user.password, by: &user.hashedPassword)
-            request.kind = .authUserAdd(user)
+            append(1_100, user, 1, name: user.name)
         case .authUserChangePassword(var user):
             replace(&user.password, by: &user.hashedPassword)
-            request.kind = .authUserChangePassword(user)
+            append(1_103, user, 1, name: user.name)
         default: return data
         }
-        var redacted: [UInt8] = []
-        request.encode(into: &redacted)
         return Bytes(redacted)
     }
 
     private func replace(_ password: inout String, by hashed: inout String) {
         if !password.isEmpty, hashed.isEmpty {
             // A rejected password becomes an invalid hash, which is rejected, too.
-            hashed = PasswordHash.make(password, cost: bcryptCost).map(PasswordHash.base64) ?? "-"
+            hashed =
+                PasswordHash.make(ExactText.bytes(password).text, cost: bcryptCost).map(
+                    PasswordHash.base64) ?? "-"
         }
         password = ""
     }

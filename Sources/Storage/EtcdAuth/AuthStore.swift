@@ -72,15 +72,15 @@ package final class AuthStore: Sendable {
             guard isEnabled else { return .everything }
             if info.revision == 0 { return .nothing(.userEmpty) }
             if info.revision < revision { return .nothing(.revisionOld) }
-            let name = Bytes(info.username)
+            let name = ExactText.bytes(info.username)
             guard let user = users[name] else { return .nothing(.permissionDenied) }
             return user.holds(AuthStore.root) ? .everything : permissions[name].map { .keys($0) }
         }
 
         mutating func grant(to info: AuthInfo, cachedBytesMax: Int) -> Grant {
             if let known = knownGrant(to: info) { return known }
-            let name = Bytes(info.username)
-            let held = users[name]?.roles.compactMap { roles[Bytes($0)] } ?? []
+            let name = ExactText.bytes(info.username)
+            let held = users[name]?.roles.compactMap { roles[ExactText.bytes($0)] } ?? []
             return .keys(permissions.merge(held, of: name, bytesMax: cachedBytesMax))
         }
     }
@@ -219,13 +219,13 @@ package final class AuthStore: Sendable {
         state.read { state in
             guard state.isEnabled else { return nil }
             if info.username.isEmpty { return .userEmpty }
-            let isRoot = state.users[Bytes(info.username)]?.holds(AuthStore.root) ?? false
+            let isRoot = state.users[ExactText.bytes(info.username)]?.holds(AuthStore.root) ?? false
             return isRoot ? nil : .permissionDenied
         }
     }
 
     package func hasRole(_ user: String, _ role: String) -> Bool {
-        state.read { $0.users[Bytes(user)]?.holds(role) ?? false }
+        state.read { $0.users[ExactText.bytes(user)]?.holds(role) ?? false }
     }
 
     // MARK: authentication
@@ -318,7 +318,7 @@ package final class AuthStore: Sendable {
     ) throws(AuthError) -> String {
         try state.write { state throws(AuthError) in
             guard state.isEnabled else { throw .authNotEnabled }
-            let name = Bytes(request.name)
+            let name = ExactText.bytes(request.name)
             guard let user = state.users[name], user.options?.noPassword != true else {
                 throw .authFailed
             }

@@ -88,7 +88,7 @@ enum ChildProcess {
         let channel = ends[0]
         defer { close(channel) }
         if let first = await deadlines?.first(where: { _ in true }) { send(first, to: channel) }
-        let words = ([path] + command).map { copy(ArgumentText.bytes($0).array) }
+        let words = ([path] + command).map { copy(ExactText.bytes($0).array) }
         let settings = unique.reversed().map { copy($0) }
         let child = process_start(
             words[0], Array(words.dropFirst()) + [nil], settings + [nil], ends[1],

@@ -3,6 +3,7 @@
 package import CommandLineParser
 package import EtcdToolSupport
 import Glibc
+import RuntimeCore
 
 /// Runs the commands of the v3 API or, with `ETCDCTL_API=2`, those of the v2 API.
 package struct EtcdCtl: Sendable {
@@ -45,7 +46,7 @@ package struct EtcdCtl: Sendable {
     /// - Returns: the exit code.
     package func run(arguments: [String], calledAs: String? = nil) async -> Int32 {
         ChildProcess.prepareSignals()
-        let arguments = ArgumentText.ofProcess(last: arguments.count)
+        let arguments = ExactText.ofProcess(last: arguments.count)
         let version = getenv("ETCDCTL_API").map { String(cString: $0) } ?? ""
         unsetenv("ETCDCTL_API")
         switch version {

@@ -109,5 +109,5 @@ enum Namesakes {
         return "\(program)\(given) user \(verb) \(separator)\(word(name))\n"
     }
 
-    private static func word(_ text: String) -> String { ArgumentText.bytes(text).shellText }
+    private static func word(_ text: String) -> String { ExactText.bytes(text).shellText }
 }

@@ -136,7 +136,7 @@ struct PayloadTests {
         #expect(try EntryPayload.decode(Bytes(output)) == .v2(request))
     }
 
-    @Test("invalid UTF-8 is replaced, because the other members have applied the entry")
+    @Test("invalid UTF-8 is kept, because the other members have applied the entry")
     func foreignText() throws {
         var user: [UInt8] = []
         user.appendField(1, Bytes([0x6A, 0x6F, 0x73, 0xE9]))
@@ -148,7 +148,7 @@ struct PayloadTests {
             Issue.record("not a v2 request")
             return
         }
-        #expect(add.name == "jos\u{FFFD}")
+        #expect(ExactText.bytes(add.name) == Bytes([0x6A, 0x6F, 0x73, 0xE9]))
         #expect(throws: ProtobufError.invalidText(field: 1)) {
             try AuthUserAddRequest(decoding: Bytes(user))
         }

@@ -1,6 +1,8 @@
 //  The order of permissions, and the checksum of users and roles that members compare.
 
+import EtcdBackend
 import EtcdProto
+import Protobuf
 import RuntimeCore
 import TestSupport
 import Testing
@@ -44,6 +46,29 @@ struct AuthMeaningTests {
             return fixture.auth.meaningChecksum
         }
         #expect(sums[0] == sums[1])
+    }
+
+    @Test("names that are not UTF-8 keep their bytes in the database and in the archive")
+    func exactNames() throws {
+        let fixture = try AuthFixture()
+        let (auth, backend) = (fixture.auth, fixture.backend)
+        for name in [Bytes([0x6D, 0xFC]), Bytes([0x6D, 0xF6]), Bytes("\u{10FEFC}")] {
+            var (fields, entry): ([UInt8], [UInt8]) = ([], [])
+            fields.appendField(1, name)
+            fields.appendField(2, "password")
+            entry.appendField(1_100, Bytes(fields))
+            let archived = try InternalRaftRequest(decoding: auth.withoutCredentials(Bytes(entry)))
+            guard case .authUserAdd(let add) = archived.kind else { return #expect(Bool(false)) }
+            try auth.addUser(add, in: backend)
+            try auth.addRole(add.name, in: backend)
+            try auth.grantRole(
+                AuthUserGrantRoleRequest(user: add.name, role: add.name), in: backend)
+            let stored = try User(decodingStored: #require(backend.get(AuthStore.users, key: name)))
+            #expect(stored.roles.map { ExactText.bytes($0) } == [name] && add.password.isEmpty)
+        }
+        let restarted = AuthStore(bcryptCost: 4)
+        try restarted.recover(from: backend)
+        #expect(restarted.meaningChecksum == auth.meaningChecksum && auth.roleNames.count == 3)
     }
 
     @Test("the checksum changes with each user, role and access")

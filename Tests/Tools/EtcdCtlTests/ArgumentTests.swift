@@ -15,11 +15,11 @@ import Testing
             Array("a\u{10FEFF}b\u{10FE00}".utf8), Array(UInt8.min...UInt8.max),
         ] as [[UInt8]])
     func bytes(_ bytes: [UInt8]) {
-        #expect(ArgumentText.bytes(ArgumentText.text(bytes)).array == bytes)
+        #expect(ExactText.bytes(ExactText.text(bytes)).array == bytes)
     }
 
     @Test("Valid text stays as it is")
-    func text() { #expect(ArgumentText.text(Array("key/ü".utf8)) == "key/ü") }
+    func text() { #expect(ExactText.text(Array("key/ü".utf8)) == "key/ü") }
 
     @Test(
         "Strings are quoted as in Go",

@@ -21,13 +21,13 @@ struct V2Keys: Sendable {
         guard let key = invocation.arguments.first else {
             throw .failure("key required", exitCode: V2CommandError.badArguments)
         }
-        return ArgumentText.bytes(key)
+        return ExactText.bytes(key)
     }
 
     /// Returns the value: the second argument, or standard input if there is none.
     func value() throws(V2CommandError) -> Bytes {
         let arguments = invocation.arguments
-        let value = arguments.count > 1 ? ArgumentText.bytes(arguments[1]) : Bytes(ToolInput.all())
+        let value = arguments.count > 1 ? ExactText.bytes(arguments[1]) : Bytes(ToolInput.all())
         if arguments.count < 2, value.isEmpty {
             throw .failure("value required", exitCode: V2CommandError.badArguments)
         }

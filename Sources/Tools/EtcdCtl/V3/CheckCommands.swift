@@ -169,7 +169,7 @@ enum CheckCommands {
     private static func emptyPrefix(
         _ context: CommandContext, quote: String
     ) async throws(ToolError) -> Bytes {
-        let prefix = ArgumentText.bytes(context.invocation.text("prefix"))
+        let prefix = ExactText.bytes(context.invocation.text("prefix"))
         let response = try await context.call(
             RangeRequest(key: prefix, rangeEnd: RangeEnd.of(prefix: prefix), limit: 1))
         if response.kvs.isEmpty { return prefix }

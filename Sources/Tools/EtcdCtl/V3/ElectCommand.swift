@@ -15,7 +15,7 @@ enum ElectCommand {
         short: "Observes and participates in leader election", group: V3Program.concurrency,
         flags: [.boolean("listen", "observation mode", shorthand: "l")],
         body: { invocation in
-            let arguments = invocation.arguments.map { ArgumentText.bytes($0) }
+            let arguments = invocation.arguments.map { ExactText.bytes($0) }
             guard (1...2).contains(arguments.count) else {
                 throw ToolError.arguments(
                     "elect takes one election name argument and an optional proposal argument")

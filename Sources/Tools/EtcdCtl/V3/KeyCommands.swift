@@ -60,7 +60,7 @@ enum PutCommand {
         }
         var value = Bytes.empty
         if arguments.count > 1 {
-            value = ArgumentText.bytes(arguments[1])
+            value = ExactText.bytes(arguments[1])
         } else if !keepsValue {
             value = readsValue ? Bytes(ToolInput.all()) : .empty
             if value.isEmpty { throw .arguments(usage) }
@@ -72,7 +72,7 @@ enum PutCommand {
             throw .arguments("bad lease ID (\(error)), expecting ID in Hex")
         }
         return PutRequest(
-            key: ArgumentText.bytes(key), value: value, lease: lease,
+            key: ExactText.bytes(key), value: value, lease: lease,
             prevKV: invocation.isOn("prev-kv"), ignoreValue: keepsValue,
             ignoreLease: invocation.isOn("ignore-lease"))
     }
@@ -106,7 +106,7 @@ enum DeleteCommand {
     static func request(
         _ invocation: ToolInvocation
     ) async throws(ToolError) -> DeleteRangeRequest {
-        let arguments = invocation.arguments.map { ArgumentText.bytes($0) }
+        let arguments = invocation.arguments.map { ExactText.bytes($0) }
         guard (1...2).contains(arguments.count) else {
             throw .arguments(
                 "del command needs one argument as key and an optional argument as range_end")
@@ -158,7 +158,7 @@ struct KeyArguments: Sendable, Equatable {
             end = chosen.end
             return
         }
-        end = ArgumentText.bytes(invocation.text("range-end"))
+        end = ExactText.bytes(invocation.text("range-end"))
         guard chosen.end.isEmpty else {
             throw .arguments("give only one of --prefix, --from-key and --range-end")
         }
@@ -172,7 +172,7 @@ struct KeyArguments: Sendable, Equatable {
     /// Reads the keys as etcdctl's `get` and `del` do. The invocation must have at least one
     /// argument.
     init(_ invocation: ToolInvocation) throws(ToolError) {
-        let arguments = invocation.arguments.map { ArgumentText.bytes($0) }
+        let arguments = invocation.arguments.map { ExactText.bytes($0) }
         let isPrefix = invocation.isOn("prefix")
         let isOpen = invocation.isOn("from-key")
         if isPrefix, isOpen {

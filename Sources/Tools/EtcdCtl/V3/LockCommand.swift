@@ -37,7 +37,7 @@ enum LockCommand {
                     (session) throws(GRPCStatus) in
                     let interruption = await Interruption()
                     let (lock, state) = try await acquire(
-                        ArgumentText.bytes(name), in: session, until: interruption)
+                        ExactText.bytes(name), in: session, until: interruption)
                     try await lock.hold {
                         if command.isEmpty {
                             try? context.output.show(state)

@@ -97,8 +97,8 @@ enum MirrorCommand {
         let newPrefix: Bytes
 
         init(_ invocation: ToolInvocation) throws(ToolError) {
-            prefix = ArgumentText.bytes(invocation.text("prefix"))
-            let given = ArgumentText.bytes(invocation.text("dest-prefix"))
+            prefix = ExactText.bytes(invocation.text("prefix"))
+            let given = ExactText.bytes(invocation.text("dest-prefix"))
             let hasNone = invocation.isOn("no-dest-prefix")
             if hasNone, !given.isEmpty {
                 throw .arguments(

@@ -121,7 +121,7 @@ enum RoleCommands {
             let response = try await context.call(
                 AuthRoleRevokePermissionRequest(
                     role: arguments[0], key: range.key, rangeEnd: range.end), isTimed: false)
-            let key = ArgumentText.bytes(arguments[1])
+            let key = ExactText.bytes(arguments[1])
             let keys: OutputText =
                 range.end.isEmpty
                 ? "key \(key)"
@@ -139,7 +139,7 @@ enum RoleCommands {
     ) throws(ToolError) -> (key: Bytes, end: Bytes) {
         let isPrefix = invocation.isOn("prefix")
         let isOpen = invocation.isOn("from-key")
-        let key = ArgumentText.bytes(arguments[0])
+        let key = ExactText.bytes(arguments[0])
         if isPrefix, isOpen, key.isEmpty || arguments.count == 1 {
             throw .arguments("--from-key and --prefix flags are mutually exclusive")
         }
@@ -150,7 +150,7 @@ enum RoleCommands {
                 throw .arguments(
                     "unexpected endkey argument with --\(isPrefix ? "prefix" : "from-key") flag")
             }
-            return (key, ArgumentText.bytes(arguments[1]))
+            return (key, ExactText.bytes(arguments[1]))
         }
         return (key, isPrefix ? RangeEnd.of(prefix: key) : isOpen ? RangeEnd.unbounded : .empty)
     }

@@ -132,15 +132,15 @@ enum TxnSyntax {
             }
             rest = rest.dropFirst(word.count)
             if first == UInt8(ascii: "'") {
-                words.append(ArgumentText.text(Array(word.dropFirst().dropLast())))
+                words.append(ExactText.text(Array(word.dropFirst().dropLast())))
             } else if first == UInt8(ascii: "\"") {
                 var quoted = word
                 guard let content = GoString.unquote(&quoted) else {
                     throw ToolError("invalid syntax", exitCode: ToolExit.badInput)
                 }
-                words.append(ArgumentText.text(content.array))
+                words.append(ExactText.text(content.array))
             } else {
-                words.append(ArgumentText.text(Array(word)))
+                words.append(ExactText.text(Array(word)))
             }
         }
         return words

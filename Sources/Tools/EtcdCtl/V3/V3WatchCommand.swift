@@ -130,7 +130,7 @@ enum V3WatchCommand {
         } catch {
             var shown = OutputText()
             for (position, word) in command.enumerated() {
-                shown.add("\(position > 0 ? " " : "")\(quoted: ArgumentText.bytes(word))")
+                shown.add("\(position > 0 ? " " : "")\(quoted: ExactText.bytes(word))")
             }
             ToolOutput.writeError(
                 "command [\(String(decoding: shown.bytes, as: UTF8.self))] error (\(error))\n")

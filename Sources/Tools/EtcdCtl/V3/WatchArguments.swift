@@ -79,14 +79,14 @@ struct WatchArguments {
 
     func request() throws(ToolError) -> WatchCreateRequest {
         var request = WatchCreateRequest(
-            key: ArgumentText.bytes(keys[0]), startRevision: invocation.signed("rev"),
+            key: ExactText.bytes(keys[0]), startRevision: invocation.signed("rev"),
             progressNotify: invocation.isOn("progress-notify"), prevKV: invocation.isOn("prev-kv"))
         let isPrefix = invocation.isOn("prefix")
         if keys.count == 2 {
             if isPrefix {
                 throw .arguments("`range_end` and `--prefix` are mutually exclusive")
             }
-            request.rangeEnd = ArgumentText.bytes(keys[1])
+            request.rangeEnd = ExactText.bytes(keys[1])
         }
         if isPrefix {
             if request.key.isEmpty { request.key = [0] }

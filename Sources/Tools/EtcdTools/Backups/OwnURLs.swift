@@ -76,8 +76,8 @@ struct OwnURLs {
     }
 
     /// Returns whether only a copy can have caused the report that a line lacks data. The IDs in
-    /// the names of its backups show that its cluster is the original, and its first revision that it
-    /// has not started empty.
+    /// the names of its backups show that its cluster is the original, and its first revision that
+    /// it has not started empty.
     func isWronglyReported(_ line: BackupLine, foreign: Set<String>) -> Bool {
         let others = listing.lines.filter {
             $0.id != line.id && $0.newest.name.cluster == line.newest.name.cluster

@@ -34,7 +34,7 @@ enum V2ReadCommands {
         body: { invocation in
             let keys = try await V2Keys(invocation)
             let response = try await keys.get(
-                invocation.arguments.first.map { ArgumentText.bytes($0) } ?? [0x2F])
+                invocation.arguments.first.map { ExactText.bytes($0) } ?? [0x2F])
             guard keys.format == "simple" else {
                 response.show(keys.format)
                 return 0

@@ -55,7 +55,7 @@ enum V2WatchCommands {
             let command = Array(hasSeparator ? arguments.dropFirst(2) : arguments.dropLast())
             var index = first(invocation)
             while true {
-                let response = try await keys.wait(ArgumentText.bytes(key), index: index)
+                let response = try await keys.wait(ExactText.bytes(key), index: index)
                 index = response.node.modifiedIndex + 1
                 if response.node.isDirectory {
                     ToolOutput.writeError("Ignored dir \(response.node.key.text) change\n")

@@ -83,7 +83,7 @@ enum ExportCommand {
         guard isV2 || invocation.isOn("prefix"), !name.isEmpty, name != "-" else {
             throw .arguments("--dir takes the name of a directory, and needs --prefix")
         }
-        let prefix = try KeyPath.prefix(ArgumentText.bytes(invocation.arguments[0]), isV2: isV2)
+        let prefix = try KeyPath.prefix(ExactText.bytes(invocation.arguments[0]), isV2: isV2)
         let found: KeySet
         let export: DirectoryExport
         if isV2 {

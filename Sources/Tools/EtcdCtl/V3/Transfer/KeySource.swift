@@ -66,7 +66,7 @@ struct KeySource {
         if text.hasPrefix("--") {
             throw .arguments("--prefix needs a value here, as in --prefix /prod/pay/")
         }
-        return try KeyPath.prefix(ArgumentText.bytes(text), isV2: isV2)
+        return try KeyPath.prefix(ExactText.bytes(text), isV2: isV2)
     }
 
     /// Returns the keys of a directory or a file.

@@ -182,9 +182,9 @@ enum HistoryCommand {
     private static func suggestUndo(of loss: Loss, _ invocation: ToolInvocation) {
         var flags = ["prefix", "from-key"].filter(invocation.isOn).map { " --\($0)" }.joined()
         if invocation.isGiven("range-end") {
-            flags += " --range-end \(ArgumentText.bytes(invocation.text("range-end")).shellText)"
+            flags += " --range-end \(ExactText.bytes(invocation.text("range-end")).shellText)"
         }
-        let key = loss.prefix ?? ArgumentText.bytes(invocation.arguments[0])
+        let key = loss.prefix ?? ExactText.bytes(invocation.arguments[0])
         let command = Reversal.command(loss.revisions, key: key, flags: flags, invocation)
         if loss.isOneOfSeveral {
             ToolOutput.writeError(

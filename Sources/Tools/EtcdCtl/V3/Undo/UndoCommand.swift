@@ -110,7 +110,7 @@ enum UndoCommand {
         else {
             throw .arguments("--v2 takes one key or directory, and no range")
         }
-        return KeyArguments(key: ArgumentText.bytes(invocation.arguments[0]), end: .empty)
+        return KeyArguments(key: ExactText.bytes(invocation.arguments[0]), end: .empty)
     }
 
     private static func keys(_ range: KeyArguments, isV2: Bool, _ invocation: ToolInvocation)

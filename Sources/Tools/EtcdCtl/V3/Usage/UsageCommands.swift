@@ -35,7 +35,7 @@ enum UsageCommands {
         ], argumentsMax: 0,
         body: { invocation in
             var request = UsageRequest()
-            request.prefix = ArgumentText.bytes(invocation.text("prefix"))
+            request.prefix = ExactText.bytes(invocation.text("prefix"))
             request.isV2Only = invocation.isOn("v2")
             let context = try await CommandContext(invocation)
             let report = try await ask(request, context)

@@ -1,18 +1,15 @@
-//  Arguments with arbitrary bytes: keys and values need not be valid UTF-8.
-
-import Glibc
-import RuntimeCore
+//  Text with arbitrary bytes, as in arguments, and in the names that etcd accepts.
 
 /// Converts between bytes and `String` without loss.
 ///
 /// A byte that is not part of valid UTF-8 is represented by a private-use character, U+10FE00 plus
 /// the byte. If the input contains such a character itself, its bytes are escaped in the same way.
-enum ArgumentText {
+package enum ExactText {
     private static let escapes: UInt32 = 0x10_FE00
 
-    static func text(_ bytes: [UInt8]) -> String {
+    package static func text(_ bytes: [UInt8]) -> String {
         if let text = String(validating: bytes, as: UTF8.self),
-            !text.unicodeScalars.contains(where: isEscape)
+            !hasEscape(text)
         {
             return text
         }
@@ -34,8 +31,8 @@ enum ArgumentText {
         return String(text)
     }
 
-    static func bytes(_ text: some StringProtocol) -> Bytes {
-        guard text.unicodeScalars.contains(where: isEscape) else { return Bytes(Array(text.utf8)) }
+    package static func bytes(_ text: some StringProtocol) -> Bytes {
+        guard hasEscape(text) else { return Bytes(Array(text.utf8)) }
         var bytes: [UInt8] = []
         for scalar in text.unicodeScalars {
             if isEscape(scalar) {
@@ -47,19 +44,12 @@ enum ArgumentText {
         return Bytes(bytes)
     }
 
-    private static func isEscape(_ scalar: Unicode.Scalar) -> Bool {
-        (escapes..<escapes + 256).contains(scalar.value)
+    /// Returns whether `text` has other bytes than those that it stands for.
+    package static func hasEscape(_ text: some StringProtocol) -> Bool {
+        text.utf8.contains(0xF4) && text.unicodeScalars.contains(where: isEscape)
     }
 
-    /// Returns the last `count` arguments of this process, as the system passed them.
-    static func ofProcess(last count: Int) -> [String] {
-        let all = Int(CommandLine.argc)
-        return (all - count..<all).compactMap { position in
-            CommandLine.unsafeArgv[position].map { argument in
-                text(
-                    UnsafeBufferPointer(start: argument, count: strlen(argument))
-                        .map { UInt8(truncatingIfNeeded: $0) })
-            }
-        }
+    private static func isEscape(_ scalar: Unicode.Scalar) -> Bool {
+        (escapes..<escapes + 256).contains(scalar.value)
     }
 }
