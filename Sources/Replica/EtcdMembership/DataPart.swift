@@ -28,13 +28,14 @@ package enum DataPart: String, CaseIterable, Sendable {
             "run `etcdctl auth status` at each member. If the majority is right, \(recover)"
         case .users:
             "run `etcdctl user list` and `role get` at each member. If only the permissions of a "
-                + "role differ, delete that role and add it again. Otherwise, \(recover)"
+                + "role differ, delete that role, add it again, and grant it to its users. "
+                + "Otherwise, \(recover)"
         case .leases:
             "if you know the ID of a lease that only a minority has, revoke it through a member of "
                 + "the majority, which answers that it is not found. Otherwise, \(recover)"
         case .v2Keys:
-            "if you know which v2 keys differ, set or delete them again through a member of the "
-                + "majority. Otherwise, \(recover)"
+            "do not just set the v2 keys again, because their indexes would still differ. Save a "
+                + "backup of each side, and \(recover)"
         }
     }
 

@@ -74,6 +74,21 @@ def test_production_is_not_reported(production, closing, url, tmp_path, how, is_
     assert_restored([production.start().wait_ready()], expected)
 
 
+def test_copy_has_not_recorded_its_settings(production, closing, url, tmp_path):
+    """The copy has marked production's line, has then begun its own, and has soon been stopped."""
+    line = listed(url)[0][0][5]
+    staging = staging_of(production, closing, url, "recover")
+    use(staging)
+    other, = {row[5] for row in listed(url)[0]} - {line}
+    for path in tmp_path.glob(f"backups/etcd-line-{other}.*"):
+        path.unlink()
+    for mark in ("member-7", "moved-files-7-1-1-1"):
+        (tmp_path / f"backups/etcd-line-{line}.{mark}").write_text("-")
+    lose(production)
+    refused = restore(production, "--move-aside", "--line", other)
+    assert refused.returncode == 1 and "made at other URLs" in refused.stderr, refused
+
+
 def test_wrong_report_in_the_store(production, closing, url, tmp_path):
     """The store is that of an earlier release, which has no record of production's settings."""
     expected, line = content(production), listed(url)[0][0][5]

@@ -81,7 +81,9 @@ extension Diagnosis {
         return DataPart.allCases.flatMap { part -> [Finding] in
             if part == .keys, !found.isEmpty { return found }
             if let finding = [.keys: keys, .authRevision: auth][part] ?? nil { return [finding] }
-            guard let ids = reports.compactMap({ $0[part] }).first else { return [] }
+            guard let ids = reports.compactMap({ $0[part] }).min(by: { $0.count < $1.count }) else {
+                return []
+            }
             let hasMajority = 2 * voters.count { !ids.contains($0.id) } > voters.count
             let titles = ids.map(measured.title).joined(separator: ", ")
             let evidence = "etcd_swift_part_mismatch is 1 for \(titles)"
@@ -146,13 +148,17 @@ extension Diagnosis {
                 .problem, "contents-differ", summary, evidence: evidence,
                 step: DataPart.cureBesideEtcd, next: .client("member list"))
         }
+        guard !minority.isEmpty else {
+            return Finding(
+                .problem, "contents-differ", summary, evidence: evidence,
+                step: "start all members, and delete nothing until they have been compared; see "
+                    + "repair.md#members-with-different-keys", next: .client("member list"))
+        }
         return Finding(
             .problem, "contents-differ", summary, evidence: evidence, step: part.cure,
             next: .host(
                 "etcd-swift recover --from peers --data-dir DIRECTORY",
-                member: "each member with wrong \(subject)", topic: .offlineTool),
-            .host(
-                "etcd-swift recover --data-dir DIRECTORY", member: "the member to keep",
+                member: "each member with wrong \(subject)",
                 topic: .offlineTool))
     }
 

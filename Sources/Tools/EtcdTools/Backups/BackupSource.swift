@@ -176,6 +176,10 @@ struct BackupSource {
                 + "perhaps by a copy of this cluster"
                 + (before.map {
                     ". The last one before the data moved is \(store.url)/\($0.name)"
+                        + (archive.segments.isEmpty
+                            ? ""
+                            : ", but it lacks the later writes in the archive; to keep those, give "
+                                + "--line \(archive.line.id), and --at with an earlier time")
                 } ?? ""), advice: "give --line \(archive.line.id) --index \(index)")
     }
 

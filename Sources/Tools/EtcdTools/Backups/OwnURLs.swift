@@ -38,7 +38,14 @@ struct OwnURLs {
 
     /// Returns whether the names in the store leave open where the last state of a line was made.
     private func isDoubtful(_ line: BackupLine) -> Bool {
-        listing.isElsewhere(line, own: ids) || listing.isShared(line, own: ids)
+        // A copy that has left a shared line may have stopped before it recorded its settings.
+        let mayFollowCopy: Bool =
+            listing.marks(ofLine: line.id, except: []).isEmpty
+            && listing.lines.contains {
+                $0.newest.name.cluster == line.newest.name.cluster && listing.isShared($0, own: ids)
+            }
+        return mayFollowCopy || listing.isElsewhere(line, own: ids)
+            || listing.isShared(line, own: ids)
     }
 
     /// Returns whether a state with these members was made elsewhere. A copy of a data directory
