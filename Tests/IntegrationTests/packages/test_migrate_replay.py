@@ -1,8 +1,10 @@
 """`migrate` keeps a startup from executing a request that etcd 3.4 has rejected (ApplyHistory.md, "Entries that a
 startup applies again"). The members are real processes, and the test takes the place of systemd."""
 
+import os
 import pathlib
 import re
+import signal
 import subprocess
 
 import pytest
@@ -169,6 +171,27 @@ def test_request_before_a_slow_stop(machine):
         reject(cluster.members[1])
         wait_for_write(cluster.members[1])
         wanted = revision(cluster.members[1])
+        harness.eventually(lambda: revision(service.member) >= wanted, SECONDS, "the write on the member")
+        service.restart()
+    assert service.run("switch", restarting=restart).startswith("OK")
+    assert_still_rejected(cluster.members)
+
+
+def test_request_while_the_client_port_is_closed(machine):
+    """A stopping etcd serves no clients, but goes on applying entries."""
+    cluster, service = machine(3)
+    peer = cluster.members[1]
+
+    def restart():
+        os.kill(service.member.pid, signal.SIGSTOP)
+        try:
+            with Client(peer.client) as client:
+                harness.eventually(lambda: client.call("Put", key="probe").ok, SECONDS, "another leader")
+            reject(peer)
+            wait_for_write(peer)
+        finally:
+            os.kill(service.member.pid, signal.SIGCONT)
+        wanted = revision(peer)
         harness.eventually(lambda: revision(service.member) >= wanted, SECONDS, "the write on the member")
         service.restart()
     assert service.run("switch", restarting=restart).startswith("OK")
