@@ -167,6 +167,8 @@ def test_what_a_waiting_member_shows(start, closing, url, tmp_path):
         return rawhttp.request(probes, "GET", target)
     await_backups(2, member.start())
     assert probe("/readyz").status == 200 and "lost-data" not in member.log()
+    harness.run([US, "ctl", "--endpoints", member.client, "--user", "root:secret", "put", "key", "value"], check=True)
+    eventually(lambda: any(row[2] == "2" for row in listed(url)[0]), 30, "a backup with the key")
     lose(member)
     with NotifySocket(tmp_path) as systemd:
         member.environment |= {"NOTIFY_SOCKET": systemd.path, "WATCHDOG_USEC": "1000000"}

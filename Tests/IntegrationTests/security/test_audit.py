@@ -249,7 +249,7 @@ def test_records_name_their_objects(audited):
         lease = client.call("LeaseGrant", TTL=100).ID
         with client.stream("LeaseKeepAlive", {"ID": lease}) as keep_alives:
             keep_alives.next()
-            await_record(path, method="/etcdserverpb.Lease/LeaseKeepAlive", lease=f"{lease:x}")
+            await_record(path, method="/etcdserverpb.Lease/LeaseKeepAlive", lease=f"{lease:016x}")
         client.call("LeaseRevoke", ID=lease)
         client.call("UserAdd", name="alice", password="secret-password")
         client.call("RoleAdd", name="staff")
@@ -262,7 +262,7 @@ def test_records_name_their_objects(audited):
                    json_body={"user": "carol", "password": "secret-password", "roles": ["root"]})
     member.request("GET", "/console/status")
     for method in ("LeaseGrant", "LeaseRevoke"):
-        await_record(path, method=f"/etcdserverpb.Lease/{method}", lease=f"{lease:x}")
+        await_record(path, method=f"/etcdserverpb.Lease/{method}", lease=f"{lease:016x}")
     await_record(path, method="/etcdserverpb.Auth/UserAdd", target_user="alice")
     await_record(path, method="/etcdserverpb.Auth/UserGrantRole", target_user="alice", role="staff")
     await_record(path, role="staff", permission="WRITE", keys=[{"key": "k"}])
