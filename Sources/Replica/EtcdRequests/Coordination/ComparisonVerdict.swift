@@ -94,8 +94,15 @@ extension ComparisonReadings {
             let compared: [MemberID] = members.filter {
                 state(of: part, in: $0) != nil || part == .keys && $0.isComparable
             }.map(\.id)
-            let wrong: [MemberID] =
-                originals.result == .undecided ? compared : originals.result.minority
+            var result: ComparisonVerdict.Result = originals.result
+            // While a peer lags or is down, an outvoted member casts no doubt on the others.
+            if result == .undecided, let known = earlier.outvoted[part] {
+                let rest: [MemberReading] = members.filter { !known.contains($0.id) }
+                if Set(rest.compactMap { state(of: part, in: $0) }).count == 1 {
+                    result = .differ(known.filter(compared.contains))
+                }
+            }
+            let wrong: [MemberID] = result == .undecided ? compared : result.minority
             /// Returns `found`, and those of `old` that have not agreed with a majority.
             func update(_ old: [MemberID]?, adding found: [MemberID]) -> [MemberID]? {
                 let ids: [MemberID] = members.map(\.id).filter { id in
@@ -112,7 +119,7 @@ extension ComparisonReadings {
                 "a majority is outvoted")
             verdict.differing.outvoted[part] = outvoted
             verdict.differing.suspects[part] = update(earlier.suspects[part], adding: wrong)
-            if originals.result != .equal { verdict.differences.append((part, originals.result)) }
+            if result != .equal { verdict.differences.append((part, result)) }
         }
         let (keys, all) = (compare(.keys, countsCopies: false), compare(.keys, countsCopies: true))
         verdict.agreesWithMajority = all.hasMajority && verdict.differing.isEmpty

@@ -44,6 +44,15 @@ struct ComparisonReadingsTests {
         #expect(repaired.differing.isEmpty && repaired.agreesWithMajority)
     }
 
+    @Test("a member that differs only from an outvoted one is not reported while a peer lags")
+    func laggingPeer() {
+        let found = judge([member(2, auth: 1), member(3, auth: 2)])
+        let lagging = judge([MemberReading(id: 2), member(3, auth: 2)], after: found)
+        #expect(lagging.differing.suspects == [.authRevision: [3]])
+        let split = judge([member(2, auth: 3), member(3, auth: 2)], after: found)
+        #expect(split.differing.suspects == [.authRevision: [1, 2, 3]])
+    }
+
     @Test("without a majority, all members that have responded are reported")
     func undecided() {
         let auth = judge([member(2, auth: 2), MemberReading(id: 3)])
