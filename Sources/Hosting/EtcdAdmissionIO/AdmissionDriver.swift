@@ -127,11 +127,7 @@ package struct AdmissionDriver: Sendable {
         var admission = Admission(serving: local)
         let outcome = try? await admission.drive { query in
             switch query {
-            case .listStore, .reportLoss, .changeAuth: return await host(query)
-            case .announce:
-                clients.refuseConnections()
-                _ = await host(query)
-                return try await perform(query)
+            case .listStore, .reportLoss, .changeAuth, .refuseClients: return await host(query)
             default: return try await perform(query)
             }
         }
@@ -170,7 +166,8 @@ package struct AdmissionDriver: Sendable {
             return nil
         case .lockDirectory, .reportState, .open, .fetchDatabase:
             preconditionFailure("\(query) belongs to a startup")
-        case .listStore, .reportLoss, .changeAuth: preconditionFailure("\(query) needs the host")
+        case .listStore, .reportLoss, .changeAuth, .refuseClients:
+            preconditionFailure("\(query) needs the host")
         }
         return .done
     }

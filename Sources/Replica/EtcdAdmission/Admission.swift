@@ -83,6 +83,8 @@ package struct Admission: Procedure {
         case reportLoss(DataLossReport)
         /// Start this request, and wait for its reply. Response: `Event(reply)`.
         case changeAuth(AuthStep)
+        /// Refuse the connections of clients until the member serves. Response: `done`.
+        case refuseClients
         /// Tell the service manager why the member waits, or that it no longer does. No response.
         case announce(String)
     }

@@ -103,6 +103,8 @@ package struct Rejoin: Sendable, Hashable {
     package let peerURLs: [String]
     /// Whether the member is to remain a learner.
     package var isLearner: Bool
+    /// Whether that learner had added itself, so that its settings still decide its promotion.
+    package var hadAddedItself: Bool = false
     /// Whether this member may have changed the membership already. If not, and the former member
     /// is missing, an operator has removed it.
     package var hasBegun = false
@@ -185,6 +187,7 @@ extension AdmissionRecord {
             lines.add("former-cluster", rejoin.clusterID)
             for url in rejoin.peerURLs { lines.add("former-peer", url) }
             lines.add("former-learner", rejoin.isLearner)
+            lines.add("former-added-itself", rejoin.hadAddedItself)
             lines.add("has-begun", rejoin.hasBegun)
         }
         lines.add("replace", replacement?.setting)
@@ -216,6 +219,7 @@ extension AdmissionRecord {
             rejoin = Rejoin(
                 formerID: MemberID(id), clusterID: lines["former-cluster"] ?? 0,
                 peerURLs: lines.all("former-peer"), isLearner: lines["former-learner"] ?? false)
+            rejoin?.hadAddedItself = lines["former-added-itself"] ?? false
             rejoin?.hasBegun = lines["has-begun"] ?? false
         }
         if let id: UInt64 = lines["replace-id"] {

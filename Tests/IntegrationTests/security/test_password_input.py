@@ -114,7 +114,8 @@ def test_input_that_stays_open(member: Member, kind: str) -> None:
 
 
 def test_v2(start) -> None:
-    member = start()
+    # The v2 client waits only briefly for a response, for which the member computes several hashes.
+    member = start(flags=["--bcrypt-cost=4"])
     for words, data, cause in [((b"root:\xe4",), b"", "not UTF-8"), (("root",), b"one\ntwo", "more than one line"),
                                (("root",), b"\n", "empty password")]:
         fails(ctl(member, "user", "add", *words, data=data, variables=V2), cause)

@@ -21,6 +21,7 @@ struct AdmissionRecordTests {
         record.founder = .max
         record.rejoin = Rejoin(
             formerID: 2, clusterID: 7, peerURLs: ["http://a:1", "http://b:1"], isLearner: true)
+        record.rejoin?.hadAddedItself = true
         record.replacement = Replacement(setting: "a name", lost: 2, voters: 3)
         record.corruption = StorageCorruption(.database, "a page")
         record.phase = .installing

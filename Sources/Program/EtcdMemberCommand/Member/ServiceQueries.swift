@@ -32,7 +32,8 @@ struct ServiceQueries: Sendable {
                 step.start(on: parts.handler, password: rootPassword, address: $0)
             }
             return Admission.Event(reply)
-        case .announce:
+        case .refuseClients:
+            parts.admission.clients.refuseConnections()
             if parts.admission.local.loss.state == .lost {
                 parts.backups?.metrics.lossReport = .open
             }

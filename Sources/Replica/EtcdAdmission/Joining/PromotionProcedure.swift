@@ -76,7 +76,10 @@ package struct PromotionProcedure: Procedure {
         replica = opened.replica
         peers = opened.peers
         newcomer = settings.newcomer
-        if let rejoin { newcomer.promotes = !rejoin.isLearner }
+        if let rejoin {
+            newcomer.promotes =
+                !rejoin.isLearner || rejoin.hadAddedItself && joins && newcomer.promotes
+        }
     }
 
     private var local: MemberID { replica.members.localID }

@@ -48,6 +48,7 @@ struct AuthSetup: AdmissionState {
             }
             let obstacle: String = try enable(round) ?? "it has been disabled again"
             if opened.lacksAuthentication {
+                if seconds >= Self.patienceSeconds { try round.ask(.refuseClients) }
                 let cause: String =
                     hasPassword ? "ETCD_ROOT_PASSWORD" : "its certificate from setup"
                 var notice = Notice(

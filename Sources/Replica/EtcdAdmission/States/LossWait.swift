@@ -51,6 +51,7 @@ struct LossWait: AdmissionState {
             if check.lacksReport {
                 problem = try round.failure(of: .reportLoss(check.report))?.description
             }
+            try round.ask(.refuseClients)
             isWaiting = true
             return .wait(milliseconds: Self.waitMilliseconds, notice)
         }

@@ -264,6 +264,8 @@ package struct RepairFiles: Sendable {
         corruption.part = .log
         try update { record in
             begin(.emptying, corruption, in: &record, at: unixSeconds)
+            var rejoin: Rejoin = rejoin
+            rejoin.hadAddedItself = record.rejoin?.hadAddedItself ?? record.hasAddedItself
             record.rejoin = rejoin
             record.founder = nil
             record.verdict = [:]

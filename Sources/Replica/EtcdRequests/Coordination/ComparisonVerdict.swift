@@ -119,7 +119,7 @@ extension ComparisonReadings {
                 "a majority is outvoted")
             verdict.differing.outvoted[part] = outvoted
             verdict.differing.suspects[part] = update(earlier.suspects[part], adding: wrong)
-            if result != .equal { verdict.differences.append((part, result)) }
+            if result != .equal { verdict.differences.append((part, originals.result)) }
         }
         let (keys, all) = (compare(.keys, countsCopies: false), compare(.keys, countsCopies: true))
         verdict.agreesWithMajority = all.hasMajority && verdict.differing.isEmpty

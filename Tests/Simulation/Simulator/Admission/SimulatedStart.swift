@@ -169,7 +169,7 @@ extension SimulatedCluster {
         case .listStore, .reportLoss, .changeAuth:
             lastChecks?.perform(query, of: member, in: host, respond)
         case .resolve: try respond(.resolved { $0 == $1 })
-        case .checkRelease: try respond(.done)
+        case .checkRelease, .refuseClients: try respond(.done)
         case .checkLogin(let urls):
             if random.oneIn(2) { planDiskFault(of: member, inStart: true) }
             JoinEndpoints(of: member, in: host).checkLogin(at: urls, respond)
