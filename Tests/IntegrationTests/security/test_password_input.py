@@ -28,7 +28,9 @@ def run(*words: Word, data: bytes = b"", variables: dict[str, str] | None = None
 
 
 def ctl(member: Member, *words: Word, data: bytes = b"", variables: dict[str, str] | None = None) -> Ended:
-    return run("ctl", "--endpoints", member.client, *words, data=data, variables=variables)
+    # By default, the v2 client waits less than a busy machine needs for several hashes.
+    patience = ("--timeout", "30s", "--total-timeout", "30s") if variables is V2 else ()
+    return run("ctl", "--endpoints", member.client, *patience, *words, data=data, variables=variables)
 
 
 def succeeds(ended: Ended) -> Ended:
@@ -114,8 +116,7 @@ def test_input_that_stays_open(member: Member, kind: str) -> None:
 
 
 def test_v2(start) -> None:
-    # The v2 client waits only briefly for a response, for which the member computes several hashes.
-    member = start(flags=["--bcrypt-cost=4"])
+    member = start()
     for words, data, cause in [((b"root:\xe4",), b"", "not UTF-8"), (("root",), b"one\ntwo", "more than one line"),
                                (("root",), b"\n", "empty password")]:
         fails(ctl(member, "user", "add", *words, data=data, variables=V2), cause)
