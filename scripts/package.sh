@@ -83,7 +83,8 @@ cp "$ETCD_SWIFT_BINARY" "$tree/etcd-swift"
 "$ETCD_SWIFT_BINARY" completion zsh >"$tree/completions/zsh/_etcd-swift"
 "$ETCD_SWIFT_BINARY" completion fish >"$tree/completions/fish/etcd-swift.fish"
 cp config/etcd-swift.conf "$tree/"
-cp packaging/systemd/{etcd-swift.{service,sysusers,tmpfiles},harden,migrate{,-finish,-guard}} "$tree/"
+cp packaging/systemd/{etcd-swift.{service,sysusers,tmpfiles},harden,migrate{,-finish,-guard}} \
+    packaging/systemd/provide-directory "$tree/"
 cp packaging/debian/copyright "$tree/copyright"
 # The documents for operators keep their places, so that the links between them work. A link to a
 # file that only the sources contain becomes text.
@@ -96,7 +97,7 @@ cp packaging/systemd/etcd-swift.socket \
 cp "$ETCD_SWIFT_BINARY.notices" "$tree/doc/NOTICE"
 scripts/sbom.py "$ETCD_SWIFT_BINARY" "$version" >"$tree/doc/sbom.cdx.json"
 chmod -R u=rwX,go=rX "$tree"
-chmod 755 "$tree"/{etcd-swift,harden,migrate{,-guard}}
+chmod 755 "$tree"/{etcd-swift,harden,migrate{,-guard},provide-directory}
 
 platform=linux-$architecture
 name=etcd-swift-$version-$platform
@@ -114,7 +115,7 @@ tarball | etcd-tarball)
     # Copies, because neither a symbolic link nor a hard link can be extracted alone.
     for program in etcd etcdctl etcdutl; do cp "$tree/etcd-swift" "$place/$program"; done
     cp -R "$tree"/{doc/*,examples,copyright} "$place/"
-    cp "$tree"/{etcd-swift.conf,harden,migrate{,-finish,-guard}} "$place/service/"
+    cp "$tree"/{etcd-swift.conf,harden,migrate{,-finish,-guard},provide-directory} "$place/service/"
     sed 's|^ExecStart=.*|ExecStart=/usr/local/bin/etcd|' "$tree/etcd-swift.service" \
         >"$place/service/etcd-swift.service"
     tar -C "$work" --owner=0 --group=0 --sort=name -I "gzip -${PACKAGE_FAST:-9}" \

@@ -35,6 +35,7 @@ install -m 755 %{_sourcedir}/harden %{buildroot}/usr/lib/etcd-swift/harden
 install -m 755 %{_sourcedir}/migrate %{buildroot}/usr/lib/etcd-swift/migrate
 install -m 644 %{_sourcedir}/migrate-finish %{buildroot}/usr/lib/etcd-swift/migrate-finish
 install -m 755 %{_sourcedir}/migrate-guard %{buildroot}/usr/lib/etcd-swift/migrate-guard
+install -m 755 %{_sourcedir}/provide-directory %{buildroot}/usr/lib/etcd-swift/provide-directory
 install -d %{buildroot}/usr/lib/systemd/system/etcd-swift.service.d
 install -D -m 644 %{_sourcedir}/etcd-swift.conf %{buildroot}/etc/etcd-swift/etcd-swift.conf
 install -D -m 644 %{_sourcedir}/etcd-swift.service %{buildroot}/usr/lib/systemd/system/etcd-swift.service

@@ -73,8 +73,12 @@ package struct ReplicaPeerServices: PeerServices {
         }
     }
 
-    package func promote(_ id: MemberID, token: String?, done: @escaping Done<[Member]>) {
-        if let rejection = handler.access.denial(.administrator, CallContext(token: token)) {
+    package func promote(
+        _ id: MemberID, token: String?, isPermitted: Bool, done: @escaping Done<[Member]>
+    ) {
+        if !isPermitted,
+            let rejection = handler.access.denial(.administrator, CallContext(token: token))
+        {
             return done(.failure(.failed(rejection.text)))
         }
         let waiting = ReplyFuture(loop, limit: limit)

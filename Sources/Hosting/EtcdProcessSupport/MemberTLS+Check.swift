@@ -16,10 +16,10 @@ extension MemberTLS {
     /// or use another address.
     package static func peerProblem(of config: ServerConfig) -> ConfigProblem? {
         guard config.proxy.mode == .off else { return nil }
-        // Such a member may never have a peer.
+        // Such a member has no peer, and may never get one.
         let isAlone =
             config.initialCluster.allSatisfy { $0.name == config.name } && config.discovery == nil
-            && config.joining.endpoints.isEmpty && config.peerTLS.trustedCAFile.isEmpty
+            && config.joining.endpoints.isEmpty
         return problem(
             of: peerOptions(config.peerTLS, config), at: config.initialAdvertisePeerURLs,
             setting: "peer-cert-file", severity: { $0.isCertain && !isAlone ? .error : .warning })

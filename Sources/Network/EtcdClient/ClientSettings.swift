@@ -26,6 +26,8 @@ package struct ClientSettings: Sendable {
     /// If set, the client authenticates as this user before its first call, and again when the
     /// server rejects its token.
     package var user: User?
+    /// Whether the client authenticates as `user` only after a call was denied without it.
+    package var logsInOnDemand: Bool = false
     /// An auth token to send with all calls, instead of authenticating; empty for none.
     package var token = ""
     /// Whether the calls only test what is permitted, so that members do not report this client as

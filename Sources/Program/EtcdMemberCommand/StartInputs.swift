@@ -7,6 +7,7 @@ package import EtcdConfig
 import EtcdDataDirectory
 import EtcdProcessSupport
 import EtcdProxyCommands
+import Glibc
 import Logging
 import RuntimeCore
 import RuntimePosix
@@ -55,9 +56,9 @@ package struct StartInputs: Sendable {
         if !config.joining.endpoints.isEmpty, !config.joining.user.isEmpty {
             _ = try config.joining.readPassword()
         }
-        if let rejection = MemberTLS.peerProblem(of: config), rejection.severity == .error {
-            throw BootstrapError(description: rejection.message)
-        }
+        guard let rejection = MemberTLS.peerProblem(of: config) else { return }
+        if rejection.severity == .error { throw BootstrapError(description: rejection.message) }
+        logger.warning("\(rejection.message)")
     }
 
     /// Raises the limit of open files. Returns why the process cannot start its threads, if so.
@@ -111,11 +112,11 @@ extension StartInputs {
             let message = "no file was loaded, because only the service has \(path)"
             return problems + [ConfigProblem(.warning, setting: "", message)]
         }
-        attempt(.error) { _ = try config.rootPassword.map(RootPassword.read) }
+        attempt(.error) { _ = try config.rootPassword?.read() }
         attempt(.error) {
             if let problem = raiseLimits() { throw BootstrapError(description: problem) }
             let silent = Logger(label: "check") { _ in SwiftLogNoOpLogHandler() }
-            _ = try StartInputs(config, provided: service?.ownDirectories ?? [], logger: silent)
+            _ = try StartInputs(config, provided: service.map(provided) ?? [], logger: silent)
         }
         guard problems.isEmpty else { return problems }
         problems += [MemberTLS.peerProblem(of: config), MemberTLS.clientProblem(of: config)]
@@ -127,6 +128,15 @@ extension StartInputs {
             try config.backup.map { try BackupStores.checkFiles(of: $0, environment: environment) }
         }
         return problems
+    }
+
+    /// Returns the directories that the service gets at its start. Its script `provide-directory`
+    /// takes that of etcd's packages, unless another user has it.
+    private static func provided(by service: ServiceUnit) -> [String] {
+        var status = stat()
+        let isFree = stat(ServiceUnit.etcdDirectory, &status) != 0 || status.st_uid == 0
+        return service.ownDirectories
+            + (service.providesEtcdDirectory && isFree ? [ServiceUnit.etcdDirectory] : [])
     }
 
     /// Returns the paths that the sandbox of the service would deny, although this process may use

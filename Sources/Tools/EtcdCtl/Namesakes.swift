@@ -22,7 +22,8 @@ extension CommandContext {
             let response = try await ProgressLine.duringRequest(settings.client.waiting) {
                 () async throws(GRPCStatus) in
                 try await cluster.call(
-                    request.method, message, as: OpaqueMessage.self, options: CallOptions())
+                    request.method, message, as: OpaqueMessage.self,
+                    options: CallOptions(deadline: settings.newDeadline))
             }
             return (
                 try Request.Response(received: response.bytes),

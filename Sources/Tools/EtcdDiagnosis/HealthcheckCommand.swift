@@ -29,7 +29,7 @@ package enum HealthcheckCommand {
             .text("endpoints", "Client URLs, comma separated.", placeholder: "URLS"),
             .boolean(
                 "serializable",
-                "Check only the member itself, so that it passes even without a quorum."
+                "Check only the member itself, so that it passes as a learner or without a quorum."
             ),
             .text("timeout", "Timeout of the requests; 5s by default.", placeholder: "TIME"),
             .text(
@@ -177,7 +177,12 @@ package enum HealthcheckCommand {
         let socket = LocalSocket(
             url, dataDirectory: query.dataDirectory, trustsPort: query.trustsAnyServer)
         let timeout = TimeAmount.milliseconds(Int64(clamping: query.timeoutMilliseconds))
-        return await socket.get(query.target, timeout: timeout, on: loop).map(verdict)
+        return try? await verdict(query) { target in
+            guard let response = await socket.get(target, timeout: timeout, on: loop) else {
+                throw CancellationError()
+            }
+            return response
+        }
     }
 
     /// Returns the certificate that the member presents, without verifying it.
@@ -201,13 +206,14 @@ package enum HealthcheckCommand {
             return .unusableFiles("\(error)")
         }
         defer { client.shutdown() }
-        let response: HTTPClientResponse
         do {
-            response = try await client.execute(
-                HTTPClientRequest(origin: endpoint, target: query.target), on: loop,
-                timeout: .milliseconds(Int64(clamping: query.timeoutMilliseconds)),
-                maximumBody: maximumResponse
-            ).get()
+            return try await verdict(query) { target in
+                try await client.execute(
+                    HTTPClientRequest(origin: endpoint, target: target), on: loop,
+                    timeout: .milliseconds(Int64(clamping: query.timeoutMilliseconds)),
+                    maximumBody: maximumResponse
+                ).get()
+            }
         } catch {
             let text = "\(error)"
             switch TLSFailure.Cause(of: text) {
@@ -223,13 +229,22 @@ package enum HealthcheckCommand {
                 return isClosed ? .closed(text) : .unhealthy(text)
             }
         }
-        return verdict(of: response)
     }
 
-    private static func verdict(of response: HTTPClientResponse) -> Verdict {
+    private static func verdict(
+        _ query: HealthcheckQuery, get: (_ target: String) async throws -> HTTPClientResponse
+    ) async throws -> Verdict {
+        let response = try await get(query.target)
         let body = Bytes(Array(response.body.readableBytesView))
         let report = try? JSONValue.parse(body)
-        if response.status == 200, report?["health"]?.text == "true" { return .healthy }
+        if response.status == 200, report?["health"]?.text == "true" {
+            // etcd before 3.6 does not have this check, and responds with the status 404.
+            guard let target = query.learnerTarget, try await get(target).status == 503 else {
+                return .healthy
+            }
+            return .reported(
+                "it is a learner, and serves only serializable reads until its promotion")
+        }
         if let reason = report?["reason"]?.text, !reason.isEmpty { return .reported(reason) }
         let text = "HTTP status \(response.status) \(body.text)"
         return report?["health"] == nil ? .unhealthy(text) : .reported(text)

@@ -94,6 +94,9 @@ struct HealthcheckQuery: Sendable, Hashable {
     /// The path and the query of the request.
     var target: String { isSerializable ? "/health?serializable=true" : "/health" }
 
+    /// The check that fails at a learner, which passes `/health`, but rejects reads and writes.
+    var learnerTarget: String? { isSerializable ? nil : "/readyz/non_learner" }
+
     /// Reads the options of this command and returns the others, which are settings of a member.
     private mutating func takeOptions(_ arguments: [String]) throws(ValueError) -> [String] {
         let rest = try HealthcheckCommand.entry.takeFlags(from: arguments) {

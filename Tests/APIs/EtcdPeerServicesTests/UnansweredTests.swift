@@ -50,7 +50,7 @@ struct UnansweredTests {
             handler: handler, dispatcher: ReplyDispatcher(number: 0, eventLoop: loop),
             relay: NoRelay(), background: ImmediatePool())
         let keepAlives = Locked<[Result<Int64, PeerServiceError>]>([])
-        services.promote(2, token: nil) { _ in }
+        services.promote(2, token: nil, isPermitted: false) { _ in }
         services.downgradeEnabled { _ in }
         services.renewLease(5) { result in keepAlives.withLock { $0.append(result) } }
         replica.status.publish(term: 1, committed: 1)

@@ -162,7 +162,7 @@ struct CommandLineTests {
             lines.map { $0.split(separator: ":")[0] } == [
                 "etcd Version", "Git SHA", "Go Version", "Go OS/Arch", "etcd-swift Version",
             ])
-        #expect(lines[0] == "etcd Version: 3.7.1")
+        #expect(lines[0] == "etcd Version: 3.7.5")
         #expect(failure(load(["--version=x"])).code == 2)
         #expect(started(load(["--version=false"])) != nil)
     }
@@ -172,7 +172,7 @@ struct CommandLineTests {
         let versions = try [[], ["--emulated-version=3.6"], ["--emulated-version", "3.5"]].map {
             "\(try #require(started(load($0))).serverVersion)"
         }
-        #expect(versions == ["3.7.1", "3.6.14", "3.5.33"])
+        #expect(versions == ["3.7.5", "3.6.18", "3.5.37"])
         #expect(failure(load(["--emulated-version=3.2"])).code == 2)
         let holds = [[], ["--emulated-version=3.7"]].map { started(load($0))?.holdsVersion }
         #expect(holds == [true, false])

@@ -27,6 +27,11 @@ struct FeatureGateTests {
         }
     }
 
+    @Test("include a gate of a later etcd, which changes nothing", arguments: [true, false])
+    func later(isOn: Bool) {
+        #expect(enabled("--feature-gates=NonBlockingDefrag=\(isOn)") == enabled())
+    }
+
     @Test("of one stage are set together, unless they are set themselves")
     func groups() {
         let alpha = Set(FeatureGate.allCases.filter { $0.stage == .alpha })

@@ -1,4 +1,4 @@
-//  A setting that was not understood never lets a member start less protected, or on other data.
+//  A setting that was not read stops a start only if it would change the protection or the data.
 
 import EtcdConfig
 import TestSupport
@@ -9,6 +9,16 @@ private let secure = [
     "ETCD_LISTEN_CLIENT_URLS": "https://127.0.0.1:1", "ETCD_CERT_FILE": "/c", "ETCD_KEY_FILE": "/k",
     "ETCD_ADVERTISE_CLIENT_URLS": "https://127.0.0.1:1",
 ]
+private let secureYAML = """
+    listen-client-urls: https://127.0.0.1:1
+    advertise-client-urls: https://127.0.0.1:1
+    listen-peer-urls: https://127.0.0.1:2
+    client-transport-security: {cert-file: /c, key-file: /k}
+    peer-transport-security:
+      cert-file: /c
+      key-file: /k
+
+    """
 
 private func file(_ text: String, host: ConfigHost = ConfigHost()) -> ConfigOutcome {
     load(["--config-file=/c"], files: ["/c": text], host: host)
@@ -26,32 +36,92 @@ struct UnreadSettingTests {
     @Test(
         "a misspelt protection is refused with its line, also by a member with data",
         arguments: [
-            ("ETCD_CFG_CERT_FILE", "/c", "ETCD_CERT_FILE=/c"),
+            ("ETCD_CFG_PEER_CERT_FILE", "/c", "ETCD_PEER_CERT_FILE=/c"),
             ("ETCD_CFG_PEER_CLIENT_CERT_AUTH", "yes", "ETCD_PEER_CLIENT_CERT_AUTH=true"),
             (
                 "ETCD_CFG_LISTEN_PEER_URLS", "https://[::1]:1",
                 "ETCD_LISTEN_PEER_URLS='https://[::1]:1'"
             ),
-            ("ETCD_CLIENT_CERT_AUHT", "true", "ETCD_CLIENT_CERT_AUTH=true"),
-            ("ECTD_AUTO_TLS", "true", "ETCD_AUTO_TLS=true"),
-            ("ETCD_CLIENT_TRUSTED_CA_FILE", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
+            ("ETCD_CLIENTCERTAUTH", "\"true\"", "ETCD_CLIENT_CERT_AUTH=true"),
             ("ETCD_SWIFT_TRUSTED_CA_FILE", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
-            ("export ETCD_AUTO_TLS", "true", "ETCD_AUTO_TLS=true"),
-            (" ETCD_AUTO_TLS", "true", "ETCD_AUTO_TLS=true"),
-            ("ETCD_CLIENT_CA_FILE", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
-            ("ETCD_TRUSTED_CA", "/ca", "ETCD_TRUSTED_CA_FILE=/ca"),
-            ("ETCD_CRL_FILE", "/l", "ETCD_CLIENT_CRL_FILE=/l"),
+            ("export ETCD_CLIENT_CERT_AUTH", "true", "ETCD_CLIENT_CERT_AUTH=true"),
+            (" ETCD_CLIENT_CERT_AUTH", "true", "ETCD_CLIENT_CERT_AUTH=true"),
+            ("ETCD_TLS_MINVERSION", "TLS1.3", "ETCD_TLS_MIN_VERSION=TLS1.3"),
             ("etcd_backup_url", "/b", "ETCD_BACKUP_URL=/b"),
             ("ETCD_AUDIT-LOG ", "/a", "ETCD_AUDIT_LOG=/a"),
             ("ETCD_OPTS", "--debug --client-cert-auth", "ETCD_CLIENT_CERT_AUTH=true"),
-            ("ETCD_ROOT_PASSWD", "hush", "ETCD_ROOT_PASSWORD=***"),
-            ("ETCD_KEY", "hush", "ETCD_KEY_FILE=VALUE"),
-            ("ETCD_CONF_FILE", "/e.yml", "--config-file /e.yml"),
+            ("ETCD_ROOTPASSWORD", "hush", "ETCD_ROOT_PASSWORD=***"),
+            ("ETCD_CONFIGFILE", "/e.yml", "--config-file /e.yml"),
         ])
     func protections(variable: String, value: String, line: String) {
-        let outcome = load([], [variable: value, "ETCD_NAME": "a"], host: withData)
+        let outcome = load(
+            [], secure.merging([variable: value]) { $1 },
+            files: ["/e.yml": "client-transport-security: {client-cert-auth: true}"], host: withData
+        )
         expectRefusal(outcome, variable, "   correct: \(line)\n")
         #expect(!failure(outcome).message.contains("hush"))
+    }
+
+    @Test("Bitnami's variables for TLS are refused, also if no URL has TLS yet")
+    func bitnami() {
+        expectRefusal(load([], ["ETCD_CFG_CERT_FILE": "/c"]), "--cert-file /c")
+        let image = ["--listen-client-urls=http://0.0.0.0:1", "--advertise-client-urls=http://a:1"]
+        expectRefusal(load(image, ["ETCD_CFG_LISTEN_CLIENT_URLS": "https://0.0.0.0:1"]), "https://")
+    }
+
+    @Test(
+        "a similar name, or that of another program, is a warning without harmful advice",
+        arguments: [
+            ("ETCD_CLIENT_CERT_AUHT", "true", "ETCD_CLIENT_CERT_AUTH"),
+            ("ECTD_AUTO_TLS", "true", "ETCD_AUTO_TLS"),
+            ("ETCD_INITAL_CLUSTER", "a=http://a:1", "ETCD_INITIAL_CLUSTER"),
+            ("ETCD_DATA_DISK", "/dev/sdb", nil), ("ETCD_CA_CERT_FILE", "/ca", nil),
+            ("ETCD_PEER_CA_CERT_FILE", "/ca", nil), ("ETCD_CLIENT_CA_FILE", "/ca", nil),
+            ("ETCD_CONF_FILE", "/none", nil), ("ETCD_KEY", "/k", nil),
+            ("ETCD_DATA_PATH", "/d", nil),
+            ("ETCD_BACKUP_DIR", "/b", nil), ("ETCD_BACKUP_ARGS", "--data-dir /d", nil),
+        ] as [(String, String, String?)])
+    func guesses(variable: String, value: String, hint: String?) {
+        let warning = notices(load([], secure.merging([variable: value]) { $1 }))
+            .first { $0.setting == variable }
+        #expect(warning?.level == .warning)
+        #expect(
+            warning?.fields.first { $0.key == "hint" }?.value == hint.map { "did you mean \($0)?" })
+    }
+
+    @Test(
+        "a misplaced setting that would change nothing is a warning",
+        arguments: [
+            secureYAML + "  trusted-ca-file: /ca\n  peer-client-cert-auth: true",
+            secureYAML + "cert-file: /other\nauto-tls: true\nca-file: /ca",
+            secureYAML + "  verify: true", secureYAML + "  peer-auto-tls: true",
+            "cert-file: /c\nkey-file: /k\nclient-cert-auth: true\npeer-trusted-ca-file: /ca",
+            "data_dir: default.etcd/", "initial_cluster_token: a\ninitial_cluster_state: new",
+            "initial_cluster: default=http://localhost:2380", "apiVersion: v1",
+            "data-dir: /d\nbackup: {data-dir: /b}", "grafana: {join: 'http://a:1'}",
+            "initial-cluster: default=http://localhost:2380\nregistry: http://a:1",
+            "backup_recipients: age1",
+        ])
+    func withoutEffect(text: String) {
+        #expect(notices(file(text)).contains { $0.message.hasPrefix("unrecognized key") })
+    }
+
+    @Test("a misspelt configuration file matters only by what it has")
+    func otherFile() {
+        for files in [[:], ["/e": "max-wals: 7"]] {
+            #expect(started(load(["--config=/e"], ["ETCD_CONFIGFILE": "/e"], files: files)) != nil)
+        }
+        expectRefusal(
+            load(["--config=/e"], files: ["/e": "data-dir: /d"]), "correct: --config-file /e")
+    }
+
+    @Test(
+        "a line at the top of a file that is no setting is named",
+        arguments: ["set -a", "// the member", "// see http://a/b", "cat > /etc/etcd.conf <<END"],
+        ["ETCD_NAME=a", "name: a\nmax-wals: 7"])
+    func strayLine(line: String, settings: String) {
+        let outcome = file("#!/bin/sh\n\(line)\n\(settings)")
+        expectRefusal(outcome, "/c:2: expected KEY", "a comment begins with #")
     }
 
     @Test(
@@ -59,7 +129,7 @@ struct UnreadSettingTests {
         arguments: [
             ("ETCD_DATADIR", "/d", "ETCD_DATA_DIR=/d"),
             ("ETCD_CFG_WAL_DIR", "/w", "ETCD_WAL_DIR=/w"),
-            ("ETCD_INITAL_CLUSTER", "a=http://a:1", "ETCD_INITIAL_CLUSTER=a=http://a:1"),
+            ("ETCD_INITIALCLUSTER", "b=http://b:1", "ETCD_INITIAL_CLUSTER=b=http://b:1"),
             ("ETCD_START_FROM_SNAPSHOT", "yes", "first run: etcd-swift snapshot restore FILE"),
             ("ETCD_DISASTER_RECOVERY", "TRUE", "first run: etcd-swift snapshot restore FILE"),
         ])
@@ -131,7 +201,9 @@ struct UnreadSettingTests {
 
     @Test("a variable that repeats a setting, or is replaced by one, is harmless")
     func repeated() {
-        let more = ["ETCD_CFG_CERT_FILE": "/other", "ETCD_OPTS": "--data-dir /d"]
+        let more = [
+            "ETCD_CFG_CERT_FILE": "/other", "ETCD_OPTS": "--data-dir /d", "ETCD_DATADIR": "/e",
+        ]
         let outcome = load(["--data-dir=/d"], secure.merging(more) { $1 })
         #expect(started(outcome)?.clientTLS.certFile == "/c")
     }
@@ -150,28 +222,31 @@ struct UnreadSettingTests {
             ("data_dir: /d", "correct: data-dir: '/d'"), ("ETCD_DATA_DIR: /d", "data-dir: '/d'"),
             ("name: a\n---\ndata-dir: /d", "correct: data-dir: '/d'"),
             (
-                "client-transport-security:\nclient-cert-auth: true",
+                secureYAML + "client-cert-auth: true",
                 "correct: client-transport-security: {client-cert-auth: true}"
             ),
             (
-                "peer-transport-security:\n  peer-trusted-ca-file: /ca",
+                secureYAML + "  peer-trusted-ca-file: /ca",
                 "correct: peer-transport-security: {trusted-ca-file: '/ca'}"
             ),
             (
-                "peer-transport-security:\n  client-cert-auth: true\npeer-transport-security:\n"
+                secureYAML + "  client-cert-auth: true\npeer-transport-security:\n"
                     + "  auto-tls: true", "repeated later"
             ),
             ("initial-cluster:\nb: http://b:1", "looks like a member"),
-            ("apiVersion: v1\nkind: Pod", "manifest"),
+            ("kind: Pod\nspec:\n  containers:\n  - name: etcd", "manifest"),
             ("data_dir: &d /d", "correct: data-dir: '/d'"),
             ("name: a\n---\ndata-dir: /d\n]", "line 4"),
             (
-                "peer-transport-security: &t {auto-tls: true}\nclient-transport-securty: *t",
+                secureYAML + "t: &t {client-cert-auth: true}\nclient-transport-securty: *t",
                 "securty"
             ),
-            ("client-transport-security: true", "wrong form"),
-            ("client-transport-security:\n  verify: true", "verify is unknown"),
-            ("client-crl-file: /l", "use flags or a KEY=VALUE file"),
+            ("client-transport-security: true", "must be a map"),
+            (
+                secureYAML + "  peer-client-cert-auth: true",
+                "peer-transport-security: {client-cert-auth: true}"
+            ),
+            (secureYAML + "client-crl-file: /l", "use flags or a KEY=VALUE file"),
             ("name: a\npeer-transport-security:\n\tauto-tls: true", "indented with a tab"),
         ])
     func yaml(text: String, advice: String) { expectRefusal(file(text), advice) }
@@ -184,7 +259,7 @@ struct UnreadSettingTests {
 
     @Test("a YAML file must not drop a protection or the data directory of a flag or variable")
     func besideYAML() {
-        let files = ["/c": "name: a", "/d": "data-dir: /yaml"]
+        let files = ["/c": "name: a", "/d": secureYAML + "data-dir: /yaml"]
         expectRefusal(
             load(["--config-file=/c"], ["ETCD_DATA_DIR": "/d"], files: files), "data-dir: '/d'")
         expectRefusal(
@@ -233,13 +308,13 @@ struct UnreadSettingTests {
     @Test("settings that have become one word or one line are refused")
     func joined() {
         expectRefusal(load(["--name n1"]), "contains a blank", "correct: --name=n1")
-        expectRefusal(load(["--name", "--client-cert-auth"]), "--client-cert-auth=true")
+        expectRefusal(load(["--name", "--client-cert-auth"], secure), "--client-cert-auth=true")
         expectRefusal(
             load(["--log-level=info --data-dir /d"]), "--log-level info\n", "--data-dir /d\n")
-        for text in ["ETCD_CORS=a \\\nETCD_AUTO_TLS=true", "ETCD_CORS=\"a\"ETCD_AUTO_TLS=true"] {
-            expectRefusal(file(text), "ETCD_CORS=\"a\"\n", "ETCD_AUTO_TLS=\"true\"\n")
+        for text in ["ETCD_CORS=a \\\nETCD_AUDIT_LOG=/a", "ETCD_CORS=\"a\"ETCD_AUDIT_LOG=/a"] {
+            expectRefusal(file(text), "ETCD_CORS=\"a\"\n", "ETCD_AUDIT_LOG=\"/a\"\n")
         }
-        expectRefusal(load(["--config=/e.yml"]), "correct: --config-file /e.yml")
+        #expect(started(file("ETCD_CORS=\"a\"ETCD_MAX_WALS=7"))?.maxWALs == 5)
         expectRefusal(file("export ETCD_AUTO_TLS=true"), "correct: ETCD_AUTO_TLS=\"true\"")
         expectRefusal(
             file("[Service]\nEnvironment=\"ETCD_DATA_DIR=/d\"\nEnvironment=A=b"), "drop-in",
@@ -273,26 +348,41 @@ struct ServiceFileTests {
     }
 
     @Test(
-        "lines that systemd drops or changes fail the check and the start",
+        "lines that systemd drops or changes fail the check and the start, if they matter",
         arguments: [
             ("backup-url=/b", "ETCD_BACKUP_URL=\"/b\""),
             ("client-cert-auth=true", "ETCD_CLIENT_CERT_AUTH=\"true\""),
-            ("QUOTA_BACKEND_BYTES=9", "ETCD_QUOTA_BACKEND_BYTES=\"9\""),
-            ("root-password=hush", "ETCD_ROOT_PASSWORD=\"***\""),
-            ("\u{FEFF}ETCD_AUTO_TLS=true", "ETCD_AUTO_TLS=\"true\""),
-            ("# C:\\\nETCD_AUTO_TLS=true", "ETCD_AUTO_TLS=\"true\""),
-            ("ETCD_CORS=a,\\\r\nb\r\n", "ETCD_CORS=\"a,b\""),
-            ("ETCD_CORS='a\\b'", "ETCD_CORS=\"a\\\\b\""),
-            ("data-dir=/other", "if the service has run with this line, delete it"),
-            ("DAEMON_ARGS=--client-cert-auth", "ETCD_CLIENT_CERT_AUTH=\"true\""),
-            ("\u{A0}ETCD_AUTO_TLS=true", "ETCD_AUTO_TLS=\"true\""),
-            ("\u{FEFF}# a=\"\nETCD_AUTO_TLS=true", "ETCD_AUTO_TLS=\"true\""),
-            ("client-cert-auht=true", "ETCD_CLIENT_CERT_AUTH=\"true\""),
+            ("root-password=hush", "ETCD_ROOT_PASSWORD=***"),
+            ("\u{FEFF}ETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
+            ("# C:\\\nETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
+            ("ETCD_HOST_WHITELIST=a,\\\r\nb\r\n", "ETCD_HOST_WHITELIST=\"a,b\""),
+            ("ETCD_AUDIT_LOG='a\\b'", "ETCD_AUDIT_LOG=\"a\\\\b\""),
+            ("DATA_DIR=/other", "ETCD_DATA_DIR=\"/other\""),
+            ("DAEMON_ARGS=--audit-log /a", "ETCD_AUDIT_LOG=\"/a\""),
+            ("\u{A0}ETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
+            ("\u{FEFF}# a=\"\nETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
+            ("export ETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
+            ("[Service]\nEnvironment=ETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
         ])
     func dropped(text: String, line: String) {
         expectRefusal(start(text), "\(serviceFile):", "   correct: \(line)\n")
         let checked = check(["--config-file", serviceFile], files: [serviceFile: text])
         #expect(checked.code == 1 && checked.text.contains("   correct: \(line)\n"))
+    }
+
+    @Test(
+        "other lines that systemd drops are named, and have no effect in the check either",
+        arguments: [
+            "MAX_WALS=9", "max-wals=9", "\u{FEFF}ETCD_MAX_WALS=9", "export ETCD_MAX_WALS=9",
+            "set -a", "// a comment", "CERT_FILE=/c", "force-new-cluster=true",
+        ])
+    func harmless(text: String) {
+        for outcome in [
+            start(text), load(["--config-file", serviceFile], files: [serviceFile: text]),
+        ] {
+            #expect(started(outcome)?.maxWALs == 5)
+            #expect(notices(outcome).contains { $0.message.hasPrefix("\(serviceFile):1") })
+        }
     }
 
     @Test("a line that this systemd has passed on is accepted, and messages name it")

@@ -161,7 +161,7 @@ def test_held_version_is_reported_and_can_be_raised(release, closing):
     member.terminate()
     assert f"held at {release}" in findings("--data-dir", member.data_dir)["version-held"]
     run(RAISED, member).wait_ready()
-    newest = {"etcdserver": "3.7.1", "etcdcluster": "3.7.0", "storage": "3.7.0"}
+    newest = {"etcdserver": "3.7.5", "etcdcluster": "3.7.0", "storage": "3.7.0"}
     harness.eventually(lambda: versions(member) == newest, 30, "the newest version")
     examples.run("version-raised", {"http://127.0.0.1:2379": member.client})
     assert versions(swap(member, PROGRAM)) == newest

@@ -109,7 +109,7 @@ def test_lintian(deb):
 SYSTEMD_219 = set("""Description Documentation After Wants WantedBy Type User Group Environment EnvironmentFile
     ExecStart ExecReload Restart RestartSec TimeoutStartSec TimeoutStopSec WatchdogSec LimitNOFILE
     OOMScoreAdjust UMask CapabilityBoundingSet ProtectSystem ProtectHome PrivateTmp PrivateDevices
-    DevicePolicy RestartPreventExitStatus RequiresMountsFor""".split())
+    DevicePolicy RestartPreventExitStatus RequiresMountsFor DefaultDependencies Requires Conflicts Before""".split())
 
 
 def test_unit_by_version(tmp_path):
@@ -128,7 +128,8 @@ def test_unit_by_version(tmp_path):
         done = harness.run(["sh", str(harness.ROOT / "packaging/systemd/harden")],
                            environment={"PATH": f"{tmp_path}:{os.environ['PATH']}"}, check=True)
         return done.stdout.splitlines()
-    assert hardening(219) == ["[Service]"]
+    assert hardening(219) == ["[Service]", "PermissionsStartOnly=true",
+                              "ExecStartPre=-/usr/lib/etcd-swift/provide-directory"]
     # Without the allow list `@system-service`, the remaining filters are deny lists.
     calls = [line for line in hardening(237) if line.startswith("SystemCallFilter")]
     assert calls[0].startswith("SystemCallFilter=~")
@@ -352,15 +353,17 @@ def test_service_runs_with_what_was_checked(closing, deb, cases):
     for _ in range(cases):
         text = random.choice(["", "\ufeff"]) + "\n".join(random.choices(LINES, k=3)) + "\n"
         text = text.replace("\n", random.choice(["\n", "\r\n"]))
-        if check(text).returncode != 0:
+        checked = check(text)
+        if checked.returncode != 0:
             continue
         shown = root.run("etcd-swift", "config", "print", "--config-file", CONF, check=True).stdout
-        # Without systemd's help, too, the file means the same.
-        root.run("cp", CONF, "/root/copy", check=True)
-        own = root.run("etcd-swift", "config", "print", "--config-file", "/root/copy", check=True).stdout
         real = root.run("sh", "-ec", "rm -f /run/printed; systemctl start printer; cat /run/printed", check=True).stdout
         assert values(real) == values(shown), repr(text)
-        assert {line for line in values(own) if line[0] != "#"} <= set(values(real)), repr(text)
+        # Without systemd's help, too, the file means the same, unless the check names a line that systemd drops.
+        if f"{CONF}:" not in checked.stdout:
+            root.run("cp", CONF, "/root/copy", check=True)
+            own = root.run("etcd-swift", "config", "print", "--config-file", "/root/copy", check=True).stdout
+            assert {line for line in values(own) if line[0] != "#"} <= set(values(real)), repr(text)
         passed += 1
     assert cases / 8 < passed < cases
 

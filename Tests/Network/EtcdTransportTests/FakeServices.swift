@@ -55,8 +55,9 @@ final class FakeServices: PeerServices {
         return LeaseTimes(appliedIndex: 9, leases: [.init(lease: -4, milliseconds: -300)])
     }
 
-    func promote(_ id: MemberID, token: String?, done: @escaping Done<[Member]>) {
-        tokens.withLock { $0.append(token) }
+    func promote(_ id: MemberID, token: String?, isPermitted: Bool, done: @escaping Done<[Member]>)
+    {
+        tokens.withLock { $0.append(isPermitted ? "permitted" : token) }
         let members = [
             Member(id: 3, peerURLs: ["http://c:1"], isLearner: true),
             Member(id: 4, peerURLs: ["http://d:1"], name: "d"),

@@ -231,7 +231,7 @@ struct PeerServiceClientTests {
             let members = try await leader.promote(1, token: "abc").get()
             #expect(members.map(\.id) == [3, 4] && members[0].isLearner)
             _ = try await leader.promote(1).get()
-            #expect(services.promotionTokens == ["abc", nil])
+            #expect(services.promotionTokens == ["abc", "permitted"])
             let hash = try await leader.hashKV(7).get()
             #expect(hash.hash == 1_104_811_212 && hash.compactRevision == -1)
             #expect(hash.hashRevision == 7 && hash.header?.revision == 3)

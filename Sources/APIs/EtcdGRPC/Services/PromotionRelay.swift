@@ -13,7 +13,8 @@ package protocol PromotionRelay: Sendable {
     ///
     /// - Parameters:
     ///   - leader: the leader's peer URLs.
-    ///   - token: the client's auth token, which the leader checks.
+    ///   - token: the client's auth token, which the leader checks. The caller has checked a client
+    ///     without one.
     func promote(
         _ member: MemberID, leader: [String], token: String?, on loop: any EventLoop
     ) -> EventLoopFuture<[Member]>

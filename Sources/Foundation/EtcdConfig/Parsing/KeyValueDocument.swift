@@ -11,7 +11,7 @@ package struct KeyValueDocument: Sendable {
     /// - Throws: if the file is in YAML, or has an invalid line.
     package init(_ bytes: [UInt8] = []) throws(ValueError) {
         let file = KeyValueFile(bytes)
-        if KeyValueFile.recognizes(String(file: bytes)) == false {
+        if KeyValueFile.beginning(of: String(file: bytes)).isKeyValue == false {
             throw ValueError("it is not a KEY=VALUE file")
         }
         if let error = file.errors.first { throw ValueError("line \(error.line): \(error.reason)") }

@@ -213,24 +213,29 @@ struct KeyValueFile {
         return "\"\(String(decoding: escaped, as: UTF8.self))\""
     }
 
-    /// Returns true for a KEY=VALUE file, and false for YAML. The first line that is not a comment
-    /// decides: in a KEY=VALUE file, that line is a heading or has `=` before any `:`. Returns
-    /// `nil` if there is no such line.
-    static func recognizes(_ text: String) -> Bool? {
-        for line in text.utf8.split(whereSeparator: isLineEnd) {
-            guard let first = line.first(where: { !isBlank($0) }), !"#;".utf8.contains(first) else {
-                continue
+    /// Tells a KEY=VALUE file from YAML. The first setting decides: in a KEY=VALUE file, that line
+    /// is a heading or has `=` before any `:`.
+    ///
+    /// - Returns: `nil` for the kind if the file has no setting, and the number of the first
+    ///   line before that setting that is none, such as a command of a shell.
+    static func beginning(of text: String) -> (isKeyValue: Bool?, strayLine: Int?) {
+        var stray: Int?
+        let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+        for (number, line) in zip(1..., lines.lazy.map(\.trimmingBlanks)) {
+            guard let first = line.unicodeScalars.first, !"#;".unicodeScalars.contains(first),
+                line != "---"
+            else { continue }
+            if line.hasPrefix("["), line.hasSuffix("]"), !line.contains(",") {
+                return (true, stray)
             }
-            let trimmed = Substring(line).trimmingBlanks
-            if trimmed.isEmpty || trimmed == "---" { continue }
-            if trimmed.hasPrefix("["), trimmed.hasSuffix("]"), !trimmed.contains(",") {
-                return true
+            if "{[%-?".unicodeScalars.contains(first) { return (false, stray) }
+            let key = line.prefix { $0 != "=" && $0 != ":" }
+            let name = key.trimmingPrefix("export ").trimmingBlanks
+            if key.endIndex < line.endIndex, !name.contains(where: " /".contains) {
+                return (line[key.endIndex] == "=", stray)
             }
-            guard let separator = trimmed.first(where: { $0 == "=" || $0 == ":" }) else {
-                return false
-            }
-            return separator == "=" && !trimmed.hasPrefix("{")
+            stray = stray ?? number
         }
-        return nil
+        return (nil, stray)
     }
 }

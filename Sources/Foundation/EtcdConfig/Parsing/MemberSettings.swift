@@ -32,7 +32,7 @@ package struct MemberSettings: Sendable {
         var own = try service?.variables(readFile: readFile) ?? [:]
         // Errors in that file do not matter here.
         own[Setting.serviceFileVariable] = nil
-        if KeyValueFile.recognizes(String(file: content)) == true {
+        if KeyValueFile.beginning(of: String(file: content)).isKeyValue == true {
             own.merge(KeyValueFile(content).values) { $1 }
         }
         own = own.filter { !$0.value.isEmpty }

@@ -38,6 +38,14 @@ package struct ServiceUnit: Sendable {
             + words("RuntimeDirectory").map { "/run/\($0)" }
     }
 
+    /// The data directory of etcd's packages.
+    package static let etcdDirectory: String = "/var/lib/etcd"
+
+    /// Whether the service creates `etcdDirectory` if its settings need it.
+    package var providesEtcdDirectory: Bool {
+        values("ExecStartPre").contains { $0.contains("/provide-directory") }
+    }
+
     /// Returns why the sandbox of the service keeps it from using a path; `nil` if it does not.
     ///
     /// - Parameter forms: the absolute path as it is written, and without symbolic links.
@@ -45,7 +53,8 @@ package struct ServiceUnit: Sendable {
         func isBelow(_ directories: [String]) -> Bool {
             forms.contains { path in directories.contains { (path + "/").hasPrefix($0 + "/") } }
         }
-        guard words("BindPaths", "BindReadOnlyPaths", "RootDirectory").isEmpty else { return nil }
+        let mounts = words("BindPaths", "BindReadOnlyPaths", "RootDirectory")
+        guard mounts.allSatisfy({ $0.contains("/proc/meminfo") }) else { return nil }
         if words("ProtectHome") == ["yes"], isBelow(["/home", "/root", "/run/user"]) {
             return "the service has ProtectHome=, and cannot see it"
         }

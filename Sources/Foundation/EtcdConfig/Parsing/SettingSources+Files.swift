@@ -14,20 +14,22 @@ extension SettingSources {
         let text = String(file: bytes)
         defer { checkKeys(path, text) }
         let looksLikeYAML = [".yml", ".yaml", ".json"].contains { path.hasSuffix($0) }
-        guard !bytes.contains(0), KeyValueFile.recognizes(text) ?? !looksLikeYAML else {
+        let isOfService = path == MemberSettings.packagedFile
+        let (isKeyValue, stray) = KeyValueFile.beginning(of: text)
+        guard !bytes.contains(0), isKeyValue ?? (isOfService || stray == nil && !looksLikeYAML)
+        else {
             readYAML(path, bytes)
             return true
         }
-        let file = KeyValueFile(bytes)
-        checkSyntax(of: file, path, bytes, isOfService: path == MemberSettings.packagedFile)
+        let file = entries(path, bytes, isOfService: isOfService)
         // As under systemd, the variables of this file may name another file.
-        let next = file.entries.first { $0.key == "ETCD_CONFIG_FILE" }?.value ?? ""
+        let next = file.first(where: \.isConfigFile)?.value ?? ""
         if next.isEmpty || next == path {
             readKeyValues(path, file)
             return false
         }
         if isNested { throw ValueError("\(path): only the first file may have ETCD_CONFIG_FILE") }
-        for entry in file.entries where environment[entry.key, default: ""].isEmpty {
+        for entry in file where environment[entry.key, default: ""].isEmpty {
             environment[entry.key] = entry.value
         }
         notePassed(file, path)
@@ -39,16 +41,15 @@ extension SettingSources {
         do {
             let bytes = try contents(path)
             if bytes.contains(0) { return problem("config-file", "\(path): \(Self.notUTF8)") }
-            let file = KeyValueFile(bytes)
-            checkSyntax(of: file, path, bytes, isOfService: true)
+            let file = entries(path, bytes, isOfService: true)
             checkKeys(path, String(file: bytes))
             notePassed(file, path)
             // Variables with the prefix are checked with the rest of the environment.
-            for entry in file.entries where entry.setting == nil {
+            for entry in file where entry.setting == nil {
                 if entry.key.uppercased().hasPrefix("ETCD_"), environment[entry.key] != nil {
                     continue
                 }
-                guard !entry.isRootPassword, !entry.isOfUnit else { continue }
+                guard !entry.isRootPassword, !entry.isConfigFile else { continue }
                 noteUnknown(entry.key, entry.value, at: .keyValueFile(path: path, line: entry.line))
             }
         } catch let error as FileError where error.kind == .notFound {
@@ -59,78 +60,104 @@ extension SettingSources {
     }
 
     private static let notUTF8: String = "the file is not UTF-8 text; save it as UTF-8"
+    private static let otherLines: String =
+        "no shell runs this file, and a comment begins with #"
 
     /// Lets messages name the lines from which variables come.
-    private mutating func notePassed(_ file: KeyValueFile, _ path: String) {
+    private mutating func notePassed(_ file: [KeyValueFile.Entry], _ path: String) {
         settings.preferredForm = .keyValueFile(path: path, line: 0)
-        for entry in file.entries where environment[entry.key] == entry.value {
+        for entry in file where environment[entry.key] == entry.value {
             passed[entry.key] = .keyValueFile(path: path, line: entry.line)
         }
     }
 
-    /// Reports invalid lines, and the settings that systemd would not pass on as they are meant.
-    private mutating func checkSyntax(
-        of file: KeyValueFile, _ path: String, _ bytes: [UInt8], isOfService: Bool
-    ) {
+    /// Returns the assignments of a KEY=VALUE file that count, and reports its other lines. As for
+    /// etcd, systemd drops those of the service, so they matter only by their effect.
+    private mutating func entries(_ path: String, _ bytes: [UInt8], isOfService: Bool)
+        -> [KeyValueFile.Entry]
+    {
+        let file = KeyValueFile(bytes)
         for (line, reason, text) in file.errors {
-            problem(
-                "config-file", "\(path):\(line): \(reason)",
-                corrections: lines(in: text.replacing(": ", with: "=", maxReplacements: 1)))
+            let cause = "\(path):\(line): \(reason)"
+            let assignment = text.replacing(": ", with: "=", maxReplacements: 1)
+            let lines = Setting.mentioned(in: assignment).map {
+                "\($0.setting.variable)=\(KeyValueFile.quoted($0.setting.shown($0.text)))"
+            }
+            noteSettings(in: isOfService ? assignment : "", cause)
+            let isHarmless = isOfService && !cause.contains(RootPasswordSource.variable)
+            problems.append(
+                ConfigProblem(
+                    isHarmless ? .warning : .error, setting: "config-file",
+                    cause + (text.isEmpty ? "" : "\n   \(Self.otherLines)"), corrections: lines))
         }
+        checkMembers(path, file.entries.map { ($0.key, $0.value, $0.line) })
         let hasVariables = isOfService || file.entries.contains { $0.key.hasPrefix("ETCD_") }
-        let values = file.values
-        let oldest = isOfService ? KeyValueFile(bytes, systemd: 219).values : values
-        for entry in file.entries {
+        let oldest = (isOfService ? KeyValueFile(bytes, systemd: 219) : file).values
+        return file.entries.filter { entry in
             let place = "\(path):\(entry.line): \(entry.key)"
             let setting = entry.setting?.setting
             // The tools ignore errors in the settings that they do not need.
-            let name = setting?.name ?? (entry.isConfigFile ? "config-file" : entry.variable)
-            let isSecret = setting?.hasPassword ?? (entry.variable == RootPasswordSource.variable)
-            let shown = isSecret ? Secrets.mask : setting?.shown(entry.value) ?? entry.value
-            var corrections = ["\(entry.variable)=\(KeyValueFile.quoted(shown))"]
-            if ["data-dir", "wal-dir", "name", "force-new-cluster"].contains(name) {
-                corrections = [
-                    "if the service has run with this line, delete it",
-                    "only for a service that is meant to change: \(corrections[0])",
-                ]
-            }
-            if entry.value.unicodeScalars.contains("\u{FFFD}") || entry.key.contains("\u{FFFD}") {
-                problem(name, "\(place): \(Self.notUTF8)")
-            } else if let doubt = entry.doubt, isSecret || entry.isRootPassword {
-                problem(name, "\(place) \(doubt)")
-            } else if entry.isOfUnit {
-                let assignments = String(file: bytes).split(whereSeparator: \.isNewline)
-                    .filter { $0.trimmingBlanks.hasPrefix(entry.key) }
-                problem(
-                    "config-file",
-                    "\(place) belongs into a unit or a drop-in of systemd; a configuration file "
-                        + "has only lines such as ETCD_NAME=infra0",
-                    corrections: lines(in: assignments.joined(separator: " ")))
+            let own = entry.isConfigFile ? "config-file" : "root-password"
+            let name = setting?.name ?? own
+            let cause: String
+            if entry.isOfUnit {
+                cause = "\(place) belongs into a unit or a drop-in of systemd"
+                let lines = String(file: bytes).split(whereSeparator: \.isNewline)
+                for line in lines where line.trimmingBlanks.hasPrefix(entry.key) {
+                    noteSettings(in: String(line), cause)
+                }
+                warn("config-file", cause, [:])
+                return false
             } else if setting == nil, !entry.isRootPassword, !entry.isConfigFile {
-                continue
+                return true
             } else if hasVariables, entry.key != entry.variable, !entry.value.isEmpty {
-                // The unit may use such a variable in its command.
-                let flag = arguments.flags.last { $0.flag.name == name }?.value
-                let given = flag ?? environment[entry.variable] ?? values[entry.variable]
-                if given == entry.value { continue }
-                problem(
-                    name, "\(place) is not the name of a variable, so a service would ignore it",
-                    corrections: corrections)
+                cause = "\(place) is not the name of a variable, and is ignored"
+            } else if entry.value.unicodeScalars.contains("\u{FFFD}") {
+                problem(name, "\(place): \(Self.notUTF8)")
+                return true
+            } else if let doubt = entry.doubt, setting?.hasPassword ?? entry.isRootPassword {
+                problem(name, "\(place) \(doubt)")
+                return true
             } else if ![oldest[entry.key], environment[entry.key]].contains(entry.value) {
-                problem(
-                    name,
+                cause =
                     "\(place) is lost or changed when systemd reads it, because of a byte order "
-                        + "mark before it, a control character, or a backslash in it or at the end "
-                        + "of the comment above", corrections: corrections)
+                    + "mark before it, a control character, or a backslash in it or at the end of "
+                    + "the comment above"
+            } else {
+                return true
             }
+            warn(name, cause, [:])
+            unread.append(
+                UnreadSetting(
+                    name: name, text: entry.value, cause: cause, isAddressed: entry.key == name))
+            return false
         }
     }
 
-    /// Returns the lines of a KEY=VALUE file for the flags and variables within a text.
-    private func lines(in text: String) -> [String] {
-        Setting.mentioned(in: text).map {
-            "\($0.setting.variable)=\(KeyValueFile.quoted($0.setting.shown($0.text)))"
+    /// Notes the members that have slipped from an unfinished `initial-cluster` onto the next lines.
+    private mutating func checkMembers(
+        _ path: String, _ lines: [(key: String, text: String, line: Int)]
+    ) {
+        guard
+            let list = lines.lastIndex(where: {
+                ["initial-cluster", "ETCD_INITIAL_CLUSTER"].contains($0.key)
+            })
+        else { return }
+        let start = lines[list].text
+        let rest = lines[(list + 1)...].prefix {
+            let url = try? ConfigURL($0.text.withoutQuotes.prefix { $0 != "," }.trimmingBlanks)
+            return url != nil && UnreadSetting.name(of: $0.key) == nil
         }
+        guard let next = rest.first,
+            start.isEmpty || start.hasSuffix(",") || next.key.hasPrefix(",")
+        else { return }
+        unread.append(
+            UnreadSetting(
+                name: "initial-cluster",
+                text: start + rest.map { ",\($0.key)=\($0.text)" }.joined(),
+                cause: "\(path):\(next.line): \(next.key) looks like a member",
+                advice: "write all members as NAME=URL,NAME=URL on the one line of initial-cluster")
+        )
     }
 
     /// Warns about typographic characters in the indentation, the key or the separator of a line,
@@ -162,13 +189,13 @@ extension SettingSources {
         }
     }
 
-    private mutating func readKeyValues(_ path: String, _ file: KeyValueFile) {
+    private mutating func readKeyValues(_ path: String, _ file: [KeyValueFile.Entry]) {
         settings.preferredForm = .keyValueFile(path: path, line: 0)
-        for entry in file.entries {
+        for entry in file {
             let origin = SettingOrigin.keyValueFile(path: path, line: entry.line)
             guard let (name, setting) = entry.setting else {
                 otherEntries[entry.variable] = entry.value
-                if entry.isRootPassword || entry.isConfigFile || entry.isOfUnit { continue }
+                if entry.isRootPassword || entry.isConfigFile { continue }
                 reportUnknown(entry.key, entry.value, at: origin)
                 continue
             }
@@ -190,9 +217,16 @@ extension SettingSources {
         do {
             file = try YAMLFile(bytes)
         } catch {
-            let cause = bytes.contains(0) ? "\n   unless it is YAML in UTF-16, \(Self.notUTF8)" : ""
-            return problem("config-file", "\(path): \(error)\(cause)")
+            let stray = KeyValueFile.beginning(of: String(file: bytes)).strayLine
+            let cause =
+                bytes.contains(0)
+                ? "\(path): \(error)\n   unless it is YAML in UTF-16, \(Self.notUTF8)"
+                : stray.map {
+                    "\(path):\($0): expected KEY: VALUE or KEY=VALUE; \(Self.otherLines)"
+                }
+            return problem("config-file", cause ?? "\(path): \(error)")
         }
+        checkMembers(path, file.entries.map { ($0.key, $0.isNull ? "" : $0.text, $0.line) })
         for warning in file.warnings { warn("config-file", "\(path): \(warning)", [:]) }
         for entry in file.entries { take(entry, path) }
         for entry in file.ignoredEntries where !entry.isNull {
@@ -207,7 +241,7 @@ extension SettingSources {
     private mutating func take(_ entry: YAMLFile.Entry, _ path: String) {
         let origin = SettingOrigin.yamlFile(path: path, line: entry.line)
         let known = Setting.with(yamlKey: entry.key)
-        if entry.key == "apiVersion" {
+        if entry.key == "spec.containers" {
             return problem(
                 "config-file", "\(path) is a manifest of Kubernetes; give its flags instead")
         }
@@ -222,6 +256,9 @@ extension SettingSources {
         // A key without a value sets nothing, and neither does a map whose keys are comments.
         if entry.isNull, Setting.isKnown(yamlKey: entry.key) { return }
         guard let (name, setting) = known else {
+            if Setting.isKnown(yamlKey: entry.key), !entry.text.isEmpty {
+                return problem(entry.key, "\(origin.text): \(entry.key) must be a map")
+            }
             return reportUnknown(entry.key, entry.isUnset ? "" : entry.text, at: origin)
         }
         take(entry.text, for: setting, key: entry.key, spelling: name, origin) {

@@ -72,6 +72,9 @@ struct SettingSources {
             guard prefix.last == "_", prefix.sorted() == "ETCD_".sorted() else { continue }
             if !text.isEmpty { reportUnknownVariable(variable, text) }
         }
+        for file in unread where file.name == "config-file" && configFile == nil {
+            note(file: file, contents: contents)
+        }
         if isComplete {
             reportIneffective()
         } else {
@@ -142,40 +145,40 @@ struct SettingSources {
 
     // MARK: Shared steps
 
-    /// Notes the settings that an unknown variable or key probably means, and returns that of its
-    /// name.
-    @discardableResult
-    mutating func noteUnknown(_ key: String, _ text: String, at origin: SettingOrigin)
-        -> UnreadSetting?
-    {
+    /// Notes the settings that an unknown variable or key has for certain.
+    mutating func noteUnknown(_ key: String, _ text: String, at origin: SettingOrigin) {
         let cause = (origin == .variable ? "" : "\(origin.text): ") + "\(key) is unknown"
-        let meant =
-            UnreadSetting(key: key, text: text, cause: cause)
-            ?? UnreadSetting(member: key, text: text, cause: cause)
-        if let meant {
-            unread.append(meant)
-        } else if key.lowercased().contains("transport-security"), !text.isEmpty {
-            problem(key, "\(cause), or has the wrong form; correct or delete it")
+        if let name = UnreadSetting.name(of: key) {
+            unread.append(
+                UnreadSetting(
+                    name: name, text: text, cause: cause,
+                    yieldsToOthers: key.contains(".") && Setting.named(name)?.kind != .bool,
+                    isAddressed: key.hasPrefix("ETCD_CFG_")))
         }
         // The units of other packages put such a variable on the command line.
-        for (setting, text) in Setting.mentioned(in: text) where !key.hasSuffix("_AUTH_FLAGS") {
-            noteIgnored(setting, text, "\(cause), and has --\(setting.name) in its value")
+        if key.wholeMatch(of: #/(ETCD|DAEMON)(_EXTRA)?_(ARGS|FLAGS|OPTIONS|OPTS)/#) != nil {
+            noteSettings(in: text, "\(cause), and has flags in its value")
         }
-        return meant
+    }
+
+    /// Notes the flags and variables within a text that is ignored.
+    mutating func noteSettings(in text: String, _ cause: String) {
+        for (setting, value) in Setting.mentioned(in: text) { noteIgnored(setting, value, cause) }
     }
 
     /// Warns about an unknown variable or key, without its value, which may be a password.
     mutating func reportUnknown(_ key: String, _ text: String, at origin: SettingOrigin) {
-        let meant = noteUnknown(key, text, at: origin)
+        noteUnknown(key, text, at: origin)
         var hint = ""
         let old = key.dropFirst("ETCD_".count).lowercased().replacing("_", with: "-")
         if let successor = Setting.removedFlags[old], key.hasPrefix("ETCD_") {
             hint = "removed in etcd 3; use \(Setting.variable(for: successor))"
-        } else if let meant, origin.isYAML, !meant.isGuessed, meant.advice == nil {
-            let place = Setting.named(meant.name)?.yamlKey
+        } else if origin.isYAML, let name = UnreadSetting.name(of: key) {
+            let place = Setting.named(name)?.yamlKey
             hint = place.map { "in a file it belongs to \($0)" } ?? "only a flag sets it"
-        } else if let name = meant?.name, meant?.advice == nil {
-            hint = "did you mean \(origin.isYAML ? name : Setting.variable(for: name))?"
+        } else if let name = UnreadSetting.name(of: key) ?? UnreadSetting.name(like: key) {
+            let path = Setting.named(name)?.yamlKey ?? name
+            hint = "did you mean \(origin.isYAML ? path : Setting.variable(for: name))?"
         }
         if origin == .variable {
             let fields: KeyValuePairs = ["environment-variable": key, "hint": hint]
@@ -190,6 +193,19 @@ struct SettingSources {
     mutating func noteIgnored(_ setting: Setting, _ text: String, _ cause: String) {
         unread.append(
             UnreadSetting(name: setting.name, text: text, cause: cause, yieldsToOthers: true))
+    }
+
+    /// Notes the settings of a configuration file whose flag or variable is misspelt.
+    private mutating func note(file: UnreadSetting, contents: (String) throws -> [UInt8]) {
+        var other = SettingSources(
+            arguments: MemberArguments([]), environment: ["ETCD_CONFIG_FILE": file.text])
+        other.read(contents: contents)
+        for name in Setting.all.map(\.name) where other.settings.isSet(name) {
+            unread.append(
+                UnreadSetting(
+                    name: name, text: other.settings.text(name), cause: file.cause,
+                    advice: "--config-file \(Settings.shellQuoted(file.text))"))
+        }
     }
 
     /// Assigns the value of a variable or of a line. Returns false after reporting an invalid one.

@@ -95,6 +95,8 @@ extension FeatureGate {
                     "invalid value of \(name)=\(parts[1]), err: strconv.ParseBool: parsing "
                         + "\"\(parts[1])\": invalid syntax (use true or false)")
             }
+            // etcd has this gate after 3.7. Our defragmentation has only one implementation.
+            if name == "NonBlockingDefrag" { continue }
             guard let gate = FeatureGate(rawValue: name) else {
                 let similar = closest(to: name, among: allCases.map(\.rawValue))
                 throw ValueError(

@@ -4,13 +4,13 @@ package import RuntimeCore
 
 package enum ProgramVersion {
     /// The etcd release whose APIs and file formats this program implements.
-    package static let etcd = SemanticVersion(major: 3, minor: 7, patch: 1)
+    package static let etcd = SemanticVersion(major: 3, minor: 7, patch: 5)
     /// The etcd releases that a member can act as, chosen by `--emulated-version`.
     package static let emulated = [
         SemanticVersion(major: 3, minor: 3, patch: 27),
         SemanticVersion(major: 3, minor: 4, patch: 45),
-        SemanticVersion(major: 3, minor: 5, patch: 33),
-        SemanticVersion(major: 3, minor: 6, patch: 14),
+        SemanticVersion(major: 3, minor: 5, patch: 37),
+        SemanticVersion(major: 3, minor: 6, patch: 18),
         etcd,
     ]
     package static let own = "0.1.0"

@@ -248,6 +248,10 @@ extension ClientSettings {
         tls = MemberTLS.optionsForClientPorts(config)
         if !join.user.isEmpty {
             user = ClientSettings.User(name: join.user, password: try join.readPassword())
+        } else if let password = try? config.rootPassword?.read() {
+            // It may be outdated, so the member's certificate comes first.
+            user = ClientSettings.User(name: "root", password: password)
+            logsInOnDemand = true
         }
     }
 }
@@ -262,11 +266,11 @@ extension JoinFailure {
 }
 
 extension TLSRequirement {
-    /// Requires TLS if the URLs of `--join` use it. If `--join` has no URLs and a user is set,
-    /// requires TLS if the member's own client URLs use it, so that the password is not sent in
-    /// plain text in a TLS cluster.
+    /// Requires TLS if the URLs of `--join` use it. If `--join` has no URLs and the member has a
+    /// password, requires TLS if the member's own client URLs use it, so that the password is not
+    /// sent in plain text in a TLS cluster.
     init(_ join: JoinSettings, _ config: ServerConfig) {
-        let usesOwn = join.endpoints.isEmpty && !join.user.isEmpty
+        let usesOwn = join.endpoints.isEmpty && (!join.user.isEmpty || config.rootPassword != nil)
         self.init(given: usesOwn ? config.advertiseClientURLs.map(\.text) : join.endpoints)
     }
 }

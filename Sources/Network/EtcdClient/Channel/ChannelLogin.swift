@@ -19,6 +19,7 @@ final class ChannelLogin: GRPCClientCallDelegate {
     private static let timeout = TimeAmount.seconds(30)
 
     private let user: ClientSettings.User?
+    private let isOnDemand: Bool
     /// The current token. It is `nil` while the client must authenticate, and empty if calls need
     /// no token.
     private var token: String?
@@ -27,7 +28,8 @@ final class ChannelLogin: GRPCClientCallDelegate {
 
     init(_ settings: ClientSettings) {
         user = settings.user
-        token = settings.token.isEmpty && user != nil ? nil : settings.token
+        isOnDemand = settings.logsInOnDemand
+        token = settings.token.isEmpty && user != nil && !isOnDemand ? nil : settings.token
     }
 
     var hasUser: Bool { user != nil }
@@ -64,7 +66,9 @@ final class ChannelLogin: GRPCClientCallDelegate {
         // A certificate is checked again with each call. A token from the settings cannot be
         // replaced.
         guard hasUser else { return isOld && used.isEmpty }
-        let isMissing = used.isEmpty && error.hasSuffix(Self.missingToken)
+        // The user of the client's certificate may lack the permission.
+        let isDenied = isOnDemand && error.hasSuffix(Self.permissionDenied)
+        let isMissing = used.isEmpty && (isDenied || error.hasSuffix(Self.missingToken))
         guard isOld || isMissing || error.hasSuffix(Self.invalidToken) else { return false }
         discard(used)
         return true

@@ -38,8 +38,10 @@ struct PublicKey: Sendable, Hashable {
             else { throw TLSError("x509: invalid RSA modulus") }
             return made(.rsa, bits: modulus.count * 8 - first.leadingZeroBitCount)
         case [1, 2, 840, 10045, 2, 1]:
-            guard let curve = algorithm?.next()?.objectIdentifier else {
-                throw TLSError("x509: invalid ECDSA parameters")
+            let parameters = algorithm?.next()
+            guard let curve = parameters?.objectIdentifier else {
+                let cause = parameters?.identifier == .sequence ? ": \(explicitCurve)" : ""
+                throw TLSError("x509: invalid ECDSA parameters\(cause)")
             }
             guard curves.contains(curve) else { throw TLSError("x509: unsupported elliptic curve") }
             return made(.ecdsa)
@@ -49,6 +51,10 @@ struct PublicKey: Sendable, Hashable {
         default: return nil
         }
     }
+
+    private static let explicitCurve: String =
+        "the key has explicit parameters in place of the name of its curve; convert it with "
+        + "openssl ec -param_enc named_curve, and issue the certificate again"
 
     /// The supported elliptic curves: P-224, P-256, P-384 and P-521.
     private static let curves: Set<ASN1ObjectIdentifier> = [

@@ -46,14 +46,15 @@ enum TLSFile {
         }
     }
 
-    static func key(_ path: String) throws(TLSError) -> NIOSSLPrivateKey {
+    static func key(_ path: String) throws(TLSError) -> (key: NIOSSLPrivateKey, der: [UInt8]) {
         try read(path, or: "tls: failed to find any PEM data in key input") { file in
             var document = try file.documents(of: .privateKey)[0]
             // As in Go, the content decides about the format, whatever the label says.
             for label in ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"] {
                 document.discriminator = label
                 let text = Array(document.pemString.utf8)
-                if let key = try? NIOSSLPrivateKey(bytes: text, format: .pem) { return key }
+                guard let key = try? NIOSSLPrivateKey(bytes: text, format: .pem) else { continue }
+                return (key, document.derBytes)
             }
             throw TLSError("the private key is damaged, or of an unsupported type")
         }

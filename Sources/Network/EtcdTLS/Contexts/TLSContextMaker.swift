@@ -34,7 +34,7 @@ struct TLSContextMaker {
     /// Creates a server context without reading a file. Each context has its own session ticket
     /// keys, so it does not resume the sessions of another context.
     func server(_ configuration: TLSConfiguration) throws(TLSError) -> NIOSSLContext {
-        try context(configuration, options.certificateFile, options.keyFile)
+        try context(configuration)
     }
 
     private var hasOwnClientPair: Bool {
@@ -67,7 +67,7 @@ struct TLSContextMaker {
             configuration.certificateVerification = .noHostnameVerification
             configuration.trustRoots = .certificates([])
         }
-        return try context(configuration, certificate, key)
+        return try context(configuration)
     }
 
     private func checkCommonName(_ path: String) throws(TLSError) {
@@ -100,26 +100,11 @@ struct TLSContextMaker {
         configuration.renegotiationSupport = .none
     }
 
-    private func context(
-        _ configuration: TLSConfiguration, _ certificate: String, _ key: String
-    ) throws(TLSError) -> NIOSSLContext {
+    private func context(_ configuration: TLSConfiguration) throws(TLSError) -> NIOSSLContext {
         do {
             return try NIOSSLContext(configuration: configuration)
         } catch {
-            // All other errors have been detected before.
-            if certificate.isEmpty { throw TLSError("tls: \(error)") }
-            let place = configuration.certificateChain.firstIndex { other in
-                var attempt = configuration
-                attempt.certificateChain = [other]
-                return (try? NIOSSLContext(configuration: attempt)) != nil
-            }
-            throw TLSError(
-                "tls: private key does not match public key (certificate \(certificate), "
-                    + "key \(key))"
-                    + (place.map {
-                        ": the chain is in the wrong order; move certificate \($0 + 1), which "
-                            + "belongs to the key, to the top of the file"
-                    } ?? ""))
+            throw TLSError("tls: \(error)")
         }
     }
 
@@ -131,6 +116,8 @@ struct TLSContextMaker {
                 "KeyFile and CertFile must both be present[key: \(key), cert: \(certificate)]")
         }
         let chain = try TLSFile.chain(certificate)
-        return (chain.map { .certificate($0) }, .privateKey(try TLSFile.key(key)))
+        let secret = try TLSFile.key(key)
+        try KeyMatch.check(chain, key: secret.der, files: "certificate \(certificate), key \(key)")
+        return (chain.map { .certificate($0) }, .privateKey(secret.key))
     }
 }

@@ -16,6 +16,8 @@ enum PeerHeader {
     static let peerURLs = "X-Peerurls"
     /// Identifies a member that runs etcd-swift. etcd ignores this header.
     static let program = "X-Etcd-Swift"
+    /// The cluster ID, if the sender has found that a client without a token may make the request.
+    static let permitted: String = "X-Etcd-Swift-Permitted"
 }
 
 /// The identity of the local member in peer requests.

@@ -124,8 +124,12 @@ extension PeerHTTPHandler {
             return reply.error(404, "member \(text) not found in cluster")
         }
         let token = head.headers.first(name: "Authorization")
+        let isPermitted =
+            head.headers.first(name: PeerHeader.permitted) == reply.identity.clusterIDText
         let reply = reply.crossThread
-        services.promote(MemberID(number), token: token?.isEmpty == true ? nil : token) { result in
+        services.promote(
+            MemberID(number), token: token?.isEmpty == true ? nil : token, isPermitted: isPermitted
+        ) { result in
             reply.write { reply in
                 switch result {
                 case .success(let members):

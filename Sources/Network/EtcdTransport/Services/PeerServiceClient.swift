@@ -90,14 +90,19 @@ package final class PeerServiceClient: Sendable {
 
     /// Promotes a learner to a voter. Returns the new member list.
     ///
-    /// - Parameter token: the auth token of the requesting client, if any.
+    /// - Parameter token: the auth token of the requesting client. Without one, the caller vouches
+    ///   for the client, because the leader cannot see its certificate.
     package func promote(
         _ member: MemberID, token: String?, at urls: [String], on loop: any EventLoop,
         timeout: TimeAmount
     ) -> EventLoopFuture<[Member]> {
         var query = PeerServiceRequest("POST", "/members/promote/\(member.rawValue)")
         query.isRepeatable = false
-        if let token { query.headers.add(name: "Authorization", value: token) }
+        if let token, !token.isEmpty {
+            query.headers.add(name: "Authorization", value: token)
+        } else {
+            query.headers.add(name: PeerHeader.permitted, value: clusterIDText)
+        }
         return send(query, at: urls, on: loop, timeout: timeout, PeerServiceResponse.promotion)
     }
 

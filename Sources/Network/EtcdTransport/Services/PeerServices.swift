@@ -67,8 +67,10 @@ package protocol PeerServices: Sendable {
 
     /// Promotes a learner, and returns the new member list.
     ///
-    /// - Parameter token: the auth token of the client that sent the request to the other member.
-    func promote(_ id: MemberID, token: String?, done: @escaping Done<[Member]>)
+    /// - Parameters:
+    ///   - token: the auth token of the client that sent the request to the other member.
+    ///   - isPermitted: whether that member vouches for a client without a token.
+    func promote(_ id: MemberID, token: String?, isPermitted: Bool, done: @escaping Done<[Member]>)
 
     /// Computes the hash of the keys. That takes long, so it must not run on the caller's thread.
     /// Of the response header only the revision is sent, which is the revision at the time of the

@@ -27,7 +27,8 @@ final class FileChecks: Sendable {
     private let handler: RequestHandler
     private let availableBytes = Locked<[(labels: String, value: Double)]>([])
     private let lacksFiles = Locked(false)
-    private let isJoinUserRejected = Locked(false)
+    /// Whether the password of `--join-user`, or else that of root, would let the member join.
+    private let isPasswordValid = Locked(true)
     /// The last comparison, so that bcrypt runs only after the password or its hash has changed.
     private let comparison = Locked<PasswordComparison?>(nil)
 
@@ -41,8 +42,8 @@ final class FileChecks: Sendable {
         let (rounds, round) = AsyncStream.makeStream(of: Void.self)
         let check: @Sendable () -> Void = { [self] in
             measureDisks()
-            let isRejected = !acceptsJoinUser()
-            isJoinUserRejected.withLock { $0 = isRejected }
+            let isValid = acceptsPassword()
+            isPasswordValid.withLock { $0 = isValid }
             round.yield()
         }
         thread.submit(check)
@@ -70,7 +71,7 @@ final class FileChecks: Sendable {
         text.gauge(
             "etcd_swift_join_user_invalid",
             "1 if --join-user lacks the role root, or its password is wrong or cannot be read.",
-            isJoinUserRejected.withLock { $0 } ? 1 : 0)
+            config.joining.user.isEmpty || isPasswordValid.withLock { $0 } ? 0 : 1)
     }
 
     private func measureDisks() {
@@ -88,13 +89,15 @@ final class FileChecks: Sendable {
         lacksFiles.withLock { $0 = isMissing == true }
     }
 
-    /// Returns false if the cluster would not let `--join-user` change the membership.
-    private func acceptsJoinUser() -> Bool {
+    /// Returns false if the cluster would not let the member's password change the membership.
+    private func acceptsPassword() -> Bool {
         let auth = handler.v3.auth
-        let user = config.joining.user
-        guard auth.isEnabled, !user.isEmpty else { return true }
+        let hasUser = !config.joining.user.isEmpty
+        let user = hasUser ? config.joining.user : "root"
+        guard auth.isEnabled else { return true }
         guard auth.hasRole(user, "root"), let hash = try? auth.credentials(of: user).hash,
-            let password = try? config.joining.readPassword()
+            let password = try? hasUser
+                ? config.joining.readPassword() : config.rootPassword?.read()
         else { return false }
         if let last = comparison.withLock({ $0 }), last.password == password, last.hash == hash {
             return last.matches
@@ -114,5 +117,7 @@ final class FileChecks: Sendable {
         let caller = CallContext(commonName: tls.clientCertAuth ? certificate?.name : nil)
         return !tls.trustedCAFile.isEmpty && certificate?.permitsClients == false
             || config.joining.user.isEmpty && handler.access.denial(.administrator, caller) != nil
+                && !(config.rootPassword != nil && handler.v3.auth.isEnabled
+                    && isPasswordValid.withLock { $0 })
     }
 }

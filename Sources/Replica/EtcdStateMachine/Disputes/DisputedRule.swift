@@ -64,10 +64,9 @@ package enum DisputedRule: String, Sendable {
         case .staleRevocation: release.lacksFix(of: (4, 27), (5, 10))
         // The write may be a transaction that older releases also permit without an alarm.
         case .deniedWriteDuringAlarm:
-            release < .etcd36 || Self.transactionPermission.concerns(release)
-        case .deniedAuthChangeDuringAlarm, .writeAfterBothAlarms, .leaseAfterBothAlarms,
-            .unknownAlarm:
-            release < .etcd36
+            release.lacksFix(of: (5, 36)) || Self.transactionPermission.concerns(release)
+        case .deniedAuthChangeDuringAlarm: release.lacksFix(of: (5, 36))
+        case .writeAfterBothAlarms, .leaseAfterBothAlarms, .unknownAlarm: release < .etcd36
         case .longLease: release.lacksFix(of: (3, 2))
         case .emptyPermission: release.lacksFix(of: (4, 25), (5, 8))
         case .passwordOfOldUser: release >= .etcd35 && release.lacksFix(of: (5, 8))

@@ -141,7 +141,6 @@ extension Output {
         "Leader" : \(status.leader)
         "IsLearner" : \(status.isLearner)
         "RaftIndex" : \(status.raftIndex)
-        "RaftTerm" : \(status.raftTerm)
         "RaftAppliedIndex" : \(status.raftAppliedIndex)
         "Errors" : [\(status.errors.joined(separator: " "))]
         "Endpoint" : \(quoted: endpoint)

@@ -53,7 +53,7 @@ enum LeaseCommands {
                 invocation, "lease timetolive command needs lease ID as argument")
             let context = try await CommandContext(invocation)
             let response = try await context.call(
-                LeaseTimeToLiveRequest(id: id, keys: invocation.isOn("keys")), isTimed: false,
+                LeaseTimeToLiveRequest(id: id, keys: invocation.isOn("keys")),
                 exitCode: ToolExit.badConnection)
             try context.output.show(response, hasKeys: invocation.isOn("keys"))
             if response.ttl >= 0 { await UsageCommands.noteOwner(of: id, context) }
@@ -65,7 +65,7 @@ enum LeaseCommands {
         body: { invocation in
             let context = try await CommandContext(invocation)
             let response = try await context.call(
-                LeaseLeasesRequest(), isTimed: false,
+                LeaseLeasesRequest(),
                 exitCode: ToolExit.badConnection)
             try context.output.show(response)
             return 0

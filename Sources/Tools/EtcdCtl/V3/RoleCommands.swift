@@ -20,7 +20,7 @@ enum RoleCommands {
                 invocation, "role add command requires role name as its argument")
             let context = try await CommandContext(invocation)
             let response = try await context.call(
-                AuthRoleAddRequest(name: name), isTimed: false)
+                AuthRoleAddRequest(name: name))
             try context.output.show(response, simple: "Role \(name) created")
             return 0
         })
@@ -32,7 +32,7 @@ enum RoleCommands {
                 invocation, "role delete command requires role name as its argument")
             let context = try await CommandContext(invocation)
             let response = try await context.call(
-                AuthRoleDeleteRequest(role: name), isTimed: false)
+                AuthRoleDeleteRequest(role: name))
             try context.output.show(response, simple: "Role \(name) deleted")
             return 0
         })
@@ -53,7 +53,7 @@ enum RoleCommands {
                 invocation, "role list command requires no arguments")
             let context = try await CommandContext(invocation)
             let response = try await context.call(
-                AuthRoleListRequest(), isTimed: false)
+                AuthRoleListRequest())
             try context.output.show(
                 response, header: response.header,
                 simple: { "\(response.roles.map { "\($0)\n" }.joined())" },
@@ -95,7 +95,7 @@ enum RoleCommands {
                     name: arguments[0],
                     perm: Permission(
                         permType: Permission.Kind(rawValue: Int32(kind)), key: range.key,
-                        rangeEnd: range.end)), isTimed: false)
+                        rangeEnd: range.end)))
             try context.output.show(response, simple: "Role \(arguments[0]) updated")
             return 0
         })
@@ -120,7 +120,7 @@ enum RoleCommands {
             let context = try await CommandContext(invocation)
             let response = try await context.call(
                 AuthRoleRevokePermissionRequest(
-                    role: arguments[0], key: range.key, rangeEnd: range.end), isTimed: false)
+                    role: arguments[0], key: range.key, rangeEnd: range.end))
             let key = ExactText.bytes(arguments[1])
             let keys: OutputText =
                 range.end.isEmpty
@@ -160,7 +160,7 @@ enum RoleCommands {
     /// Shows the permissions of a role.
     static func show(_ name: String, _ context: CommandContext) async throws(ToolError) {
         let response = try await context.call(
-            AuthRoleGetRequest(role: name), isTimed: false)
+            AuthRoleGetRequest(role: name))
         try context.output.show(response, role: name)
     }
 }

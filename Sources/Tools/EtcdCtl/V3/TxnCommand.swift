@@ -55,7 +55,7 @@ enum TxnCommand {
             let failure = try await operations()
             let response = try await context.call(
                 TxnRequest(compare: compares, success: success, failure: failure),
-                isTimed: false)
+                isTimed: invocation.isGiven("command-timeout"))
             try context.output.show(response)
             return 0
         })

@@ -27,6 +27,9 @@ enum UserCommands {
                 invocation, "user add command requires user name as its argument")
             let hasPassword = !invocation.isOn("no-password")
             var given = invocation.values("new-user-password").last
+            // Scripts make a user for a certificate with an empty password. With the flag, etcd
+            // would ask for another one.
+            let mayBeEmpty = given == nil
             if !hasPassword {
                 guard given?.isEmpty != false else {
                     throw ToolError.arguments(
@@ -40,13 +43,19 @@ enum UserCommands {
             }
             let (password, context) =
                 hasPassword
-                ? try await newPassword(of: name, given: given, invocation)
+                ? try await newPassword(
+                    of: name, given: given, mayBeEmpty: mayBeEmpty && name != "root", invocation)
                 : ("", try await CommandContext(invocation))
             let response = try await context.call(
                 AuthUserAddRequest(
                     name: name, password: password,
-                    options: UserAddOptions(noPassword: !hasPassword)), isTimed: false)
+                    options: UserAddOptions(noPassword: password.isEmpty)))
             try context.output.show(response, simple: "User \(name) created")
+            if hasPassword, password.isEmpty {
+                ToolOutput.writeError(
+                    "The password is empty, so the user has none, and can log in only with a "
+                        + "certificate.\n")
+            }
             return 0
         })
 
@@ -71,7 +80,7 @@ enum UserCommands {
                 invocation, "user get command requires user name as its argument")
             let context = try await CommandContext(invocation)
             let response = try await context.call(
-                AuthUserGetRequest(name: name), isTimed: false)
+                AuthUserGetRequest(name: name))
             if invocation.isOn("detail") {
                 ToolOutput.write("User: \(name)\n")
                 for role in response.roles {
@@ -95,7 +104,7 @@ enum UserCommands {
                 invocation, "user list command requires no arguments")
             let context = try await CommandContext(invocation)
             let response = try await context.call(
-                AuthUserListRequest(), isTimed: false)
+                AuthUserListRequest())
             try context.output.show(
                 response, header: response.header,
                 simple: { "\(response.users.map { "\($0)\n" }.joined())" }, fields: nil)
@@ -139,8 +148,7 @@ enum UserCommands {
             let role = invocation.arguments[1]
             let context = try await CommandContext(invocation)
             let response = try await context.call(
-                AuthUserGrantRoleRequest(user: user, role: role),
-                isTimed: false)
+                AuthUserGrantRoleRequest(user: user, role: role))
             try context.output.show(response, simple: "Role \(role) is granted to user \(user)")
             return 0
         })
@@ -156,8 +164,7 @@ enum UserCommands {
             let role = invocation.arguments[1]
             let context = try await CommandContext(invocation)
             let response = try await context.call(
-                AuthUserRevokeRoleRequest(name: user, role: role),
-                isTimed: false)
+                AuthUserRevokeRoleRequest(name: user, role: role))
             try context.output.show(response, simple: "Role \(role) is revoked from user \(user)")
             return 0
         })
@@ -170,10 +177,12 @@ enum UserCommands {
         return invocation.arguments[0]
     }
 
-    /// Returns a new password, which is not empty, and connects to the cluster. Unless the password
-    /// is given, prompts for it twice, or reads it from standard input with `--interactive=false`.
+    /// Returns a new password, and connects to the cluster. Unless the password is given, prompts
+    /// for it twice, or reads it from standard input with `--interactive=false`.
+    ///
+    /// - Parameter mayBeEmpty: whether it may be empty, unless it comes from a prompt.
     private static func newPassword(
-        of name: String, given: String?, _ invocation: ToolInvocation
+        of name: String, given: String?, mayBeEmpty: Bool = false, _ invocation: ToolInvocation
     ) async throws(ToolError) -> (String, CommandContext) {
         let prompts = given == nil && invocation.isOn("interactive")
         let password =
@@ -184,7 +193,7 @@ enum UserCommands {
             } else {
                 try PasswordInput.line()
             }
-        if password.isEmpty {
+        if password.isEmpty, prompts || !mayBeEmpty {
             throw .arguments(
                 "empty password; give a password, or create a user without one with "
                     + "user add --no-password")

@@ -3,38 +3,38 @@
 
 import CommandLineParser
 
+/// Refuses a start only if a setting that was not read would have an effect: a protection that the
+/// member lacks, or other data for a member that has none.
 struct UnreadRules {
-    /// The settings outside the section Security that protect the member or its data.
-    private static let protections: Set<String> = [
-        "audit-log", "auth-token", "backup-archive-interval", "backup-recipients", "backup-url",
-    ]
-    /// The settings of that section without which the member admits nobody else.
-    private static let permissions: Set<String> = [
-        "client-cert-file", "client-key-file", "client-skip-client-san-verification", "cors",
-        "peer-skip-client-san-verification",
-        "self-signed-cert-validity", "tls-max-version",
-    ]
-    /// The settings that decide with which data a member without data starts.
-    private static let origins: Set<String> = [
-        "data-dir", "discovery", "discovery-endpoints", "discovery-srv", "initial-cluster",
-        "initial-cluster-state", "initial-cluster-token", "join", "replace", "wal-dir",
-    ]
     /// The variables with which Bitnami's image fills an empty data directory from a backup.
     private static let restores: [String] = ["ETCD_DISASTER_RECOVERY", "ETCD_START_FROM_SNAPSHOT"]
 
-    let sources: SettingSources
-    let member: ConfiguredMember
-    let findings: ConfigDiagnostics
+    private let sources: SettingSources
+    private let member: ConfiguredMember
+    /// The settings as they would be if all were read.
+    private var meant: Settings
 
     private var settings: Settings { sources.settings }
 
-    func check() {
+    init(_ sources: SettingSources, member: ConfiguredMember) {
+        self.sources = sources
+        self.member = member
+        meant = sources.settings
         for unread in sources.unread {
-            guard let (risk, line) = loss(without: unread) else { continue }
+            guard let value = value(of: unread) else { continue }
+            meant.assign(value, to: unread.name, origin: .variable, spelling: unread.name)
+        }
+    }
+
+    func check(_ findings: ConfigDiagnostics) {
+        var reported: Set<[String]> = []
+        for unread in sources.unread {
+            guard let risk = risk(without: unread) else { continue }
+            let line = unread.advice ?? line(for: unread)
+            guard reported.insert([unread.cause, line]).inserted else { continue }
             findings.error(
-                unread.name,
-                "\(unread.cause), so the member would \(risk); correct or delete it",
-                corrections: [unread.advice ?? line])
+                unread.name, "\(unread.cause), so the member would \(risk); correct or delete it",
+                corrections: [line])
         }
         // A member that joins gets its data from the others.
         let bootstraps =
@@ -62,51 +62,94 @@ struct UnreadRules {
         }
     }
 
-    /// Returns what would happen without the setting, and its correct line; `nil` if nothing.
-    private func loss(without unread: UnreadSetting) -> (risk: String, line: String)? {
-        let text = unread.text.trimmingBlanks
-        if text.isEmpty { return nil }
-        let isShown = !unread.isGuessed || text.hasPrefix("/") || text.contains("://")
-        guard let setting = Setting.named(unread.name) else {
-            if unread.name == "config-file", sources.configFile == nil {
-                return ("start without that file", "--config-file \(isShown ? text : "PATH")")
-            }
-            guard unread.name == "root-password", sources.rootPassword == nil else { return nil }
-            return (
-                "start without authentication", "\(RootPasswordSource.variable)=\(Secrets.mask)"
-            )
+    /// Returns what would happen without the setting; `nil` if nothing that matters.
+    func risk(without unread: UnreadSetting) -> String? {
+        if unread.name == "root-password", sources.rootPassword == nil, !unread.text.isEmpty {
+            return "start without authentication"
         }
+        guard let value = value(of: unread) else { return nil }
+        if !member.hasData, changesData(unread.name, value.text) { return "start on other data" }
+        return protects(unread, value) ? "start without this protection" : nil
+    }
+
+    /// Returns the value that the setting would have if it were read; `nil` if it would stay.
+    private func value(of unread: UnreadSetting) -> SettingValue? {
+        guard let setting = Setting.named(unread.name) else { return nil }
+        // A flag overrides all else, but our image adds one for the listeners.
+        let isOverridden =
+            settings.origin(setting.name) == .flag
+            && !(unread.isAddressed && setting.name.hasPrefix("listen-"))
+        if isOverridden || unread.yieldsToOthers && settings.hasText(setting.name) { return nil }
+        let text = ValueRepair(unread.text, of: setting).text.trimmingBlanks
         let value =
             (setting.kind == .bool ? YAMLFile.bool(text) : nil).map(SettingValue.flag)
             ?? (try? setting.read(text))
-        // With another certificate, for example, the member is no less protected.
-        let yields = unread.yieldsToOthers || setting.kind != .bool && setting.section == .security
-        if value == settings.value(setting.name) || yields && settings.hasText(setting.name) {
-            return nil
+        return text.isEmpty || value == settings.value(setting.name) ? nil : value
+    }
+
+    private func changesData(_ name: String, _ text: String) -> Bool {
+        switch name {
+        case "data-dir": text.split(separator: "/") != member.dataDirectory.split(separator: "/")
+        case "name": !meant.hasText("data-dir") && member.isInitialized(in: "\(text).etcd")
+        // By default, too, the member is a cluster of its own.
+        case "initial-cluster":
+            settings.hasText(name)
+                || text.split(separator: ",").contains { !$0.hasPrefix(member.name + "=") }
+        case "initial-cluster-state": text != "new"
+        case "discovery", "discovery-endpoints", "discovery-srv", "join", "replace", "wal-dir": true
+        default: false
         }
-        let shown =
-            isShown || setting.kind != .string ? setting.shown(value?.text ?? text) : "VALUE"
-        var line = settings.line(setting.name, shown, as: settings.preferredForm)
+    }
+
+    private func protects(_ unread: UnreadSetting, _ value: SettingValue) -> Bool {
+        let name = unread.name
+        let side = name.hasPrefix("peer-") ? "peer-" : ""
+        func listens(_ kinds: String...) -> Bool {
+            unread.isAddressed
+                || kinds.flatMap { meant.urls("listen-\($0)-urls") }.contains(
+                    where: \.scheme.isSecure)
+        }
+        let (clients, peers) = (listens("client", "client-http", "metrics"), listens("peer"))
+        let hasTLS = side.isEmpty ? clients : peers
+        // With another certificate or list, the member is no less protected.
+        let isMissing = !settings.hasText(name)
+        switch name.dropFirst(side.count) {
+        case "cert-file", "key-file", "crl-file", "client-crl-file", "cert-allowed-cn",
+            "cert-allowed-hostname", "client-cert-allowed-cn", "client-cert-allowed-hostname":
+            return hasTLS && isMissing
+        case "trusted-ca-file": return hasTLS && isMissing && !settings.hasText(side + "ca-file")
+        case "auto-tls":
+            return hasTLS && value == .flag(true) && !settings.hasText(side + "cert-file")
+        // A CA file requires certificates by itself.
+        case "client-cert-auth":
+            return hasTLS && value == .flag(true) && !settings.hasText(side + "trusted-ca-file")
+        case "cipher-suites": return (clients || peers) && isMissing
+        case "tls-min-version": return (clients || peers) && value.text == "TLS1.3"
+        case "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls",
+            "listen-peer-urls":
+            let old = Set(settings.urls(name).map(\.scheme.isSecure))
+            let new = Set(meant.urls(name).map(\.scheme.isSecure))
+            return old.contains(false) && new.contains(true) && old != new
+        case "host-whitelist": return isMissing && value.text != "*"
+        case "console": return value.text == "off"
+        case "enable-v2": return value == .flag(false)
+        case "audit-log", "backup-url": return isMissing
+        case "backup-archive-interval", "backup-recipients":
+            return isMissing && meant.hasText("backup-url")
+        default: return false
+        }
+    }
+
+    /// Returns the line with which the member would read the setting.
+    private func line(for unread: UnreadSetting) -> String {
+        guard let setting = Setting.named(unread.name), let value = value(of: unread) else {
+            return "\(RootPasswordSource.variable)=\(Secrets.mask)"
+        }
         if settings.preferredForm.isYAML, setting.yamlKey == nil {
-            line = "use flags or a KEY=VALUE file, which have --\(setting.name)"
-        } else if line.hasSuffix("}") {
-            line += " # if the file has this map, add the key to it"
+            return "use flags or a KEY=VALUE file, which have --\(setting.name)"
         }
-        if Self.origins.contains(setting.name) {
-            return member.hasData ? nil : ("start on other data", line)
-        }
-        if setting.name == "name", !member.hasData, !settings.hasText("data-dir") {
-            return member.isInitialized(in: "\(text).etcd") ? ("start on other data", line) : nil
-        }
-        let protects =
-            switch setting.name {
-            case "console": text == "off"
-            case "enable-v2": value != .flag(true)
-            case _ where setting.name.hasPrefix("listen-"): text.contains("s://")
-            case _ where setting.section == .security:
-                value != .flag(false) && !Self.permissions.contains(setting.name)
-            default: Self.protections.contains(setting.name)
-            }
-        return protects ? ("start without this protection", line) : nil
+        let line = settings.line(
+            setting.name, setting.shown(value.text), as: settings.preferredForm)
+        return line + (line.hasSuffix("}") ? " # if the file has this map, add the key to it" : "")
     }
 }

@@ -110,7 +110,7 @@ struct CommandContext: Sendable {
         do throws(GRPCStatus) {
             return try await ProgressLine.duringRequest(settings.client.waiting) {
                 () async throws(GRPCStatus) in
-                try await cluster.call(request, until: isTimed ? settings.deadline : nil)
+                try await cluster.call(request, until: isTimed ? settings.newDeadline : nil)
             }
         } catch {
             let text = error.toolText
