@@ -351,6 +351,9 @@ def test_endpoint_is_a_learner(newcomer):
     """If an endpoint is a learner, the joining member keeps trying instead of exiting."""
     with harness.Cluster(1) as cluster:
         reader = newcomer(cluster, "reader", "--auto-promote-learners=false").start().wait_ready()
+        check = [harness.OURS, "healthcheck", "--endpoints", reader.client]
+        assert "is unhealthy: it is a learner" in harness.run(check).stderr
+        harness.run([*check, "--serializable"], check=True)
         member = newcomer(cluster, "second")
         member.urls = [reader.client]
         member.start()

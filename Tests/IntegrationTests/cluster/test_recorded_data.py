@@ -131,7 +131,7 @@ def test_cluster(release, tmp_path):
 def test_restored(closing):
     """Only the database has the cluster version, without which a member does not publish itself."""
     member = closing(harness.Member("m1"))
-    expected = opened("3.7.1", "restored", member)["version"]
+    expected = opened("3.7.5", "restored", member)["version"]
     peer_port = harness.address_of(member.start().peer)
     harness.eventually(lambda: rawhttp.request(peer_port, "GET", "/version").json()["etcdcluster"] == expected,
                        30, "the cluster version")

@@ -17,7 +17,7 @@ if __name__ == "__main__":
 import harness
 import recorded_data
 
-DATA = FOLDER / "testdata/releases/3.7.1"
+DATA = FOLDER / "testdata/releases/3.7.5"
 RECORD = DATA / "etcdutl.json"
 FORMATS = ["simple", "json", "table", "fields", "protobuf", "nosuch"]
 LINES = [

@@ -1,4 +1,4 @@
-"""Distributed tracing: the spans of our members beside those of etcd 3.7.1.
+"""Distributed tracing: the spans of our members beside those of etcd 3.7.5.
 
 `test_tracing.py DIRECTORY` records the spans of the etcd in that directory."""
 
@@ -14,7 +14,7 @@ import recordings
 from trace_collector import KINDS, Collector, values
 from v3_client import Client, done
 
-RECORD = recordings.FOLDER / "3.7.1/traces.json"
+RECORD = recordings.FOLDER / "3.7.5/traces.json"
 FLAGS = ["--enable-distributed-tracing", "--distributed-tracing-instance-id=i1",
          "--distributed-tracing-address"]
 # The client's span.

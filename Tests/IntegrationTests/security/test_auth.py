@@ -683,3 +683,21 @@ def test_refused_options(option, text, unrelated_keys):
         assert text in member.log(), member.log_tail()
     finally:
         member.close()
+
+
+def test_empty_range_end_names_one_key(start):
+    """Before 3.7.5, etcd checked such a request for one key, and executed it for all keys from there on."""
+    member = start(flags=CHEAP)
+    with Client(member.client) as client:
+        for key in ("k", "secret"):
+            client.put(key, "1")
+        enable_v3(client)
+        user, root = ([("token", client.call("Authenticate", name=name, password="p").token)] for name in ("u", "root"))
+        # A library omits an empty field, so these are the bytes of the key and of `range_end`.
+        request = b"\x0a\x01k\x12\x00"
+        assert [pair.key for pair in client.call("Range", request, metadata=user).kvs] == [b"k"]
+        found = client.call("Txn", b"\x12\x07\x0a\x05" + request, metadata=user).responses[0].response_range
+        assert [pair.key for pair in found.kvs] == [b"k"]
+        assert client.call("DeleteRange", request, metadata=user).deleted == 1
+        assert client.call("Txn", b"\x12\x07\x1a\x05" + request, metadata=user).ok
+        assert client.call("Range", key="secret", metadata=root).count == 1

@@ -79,8 +79,8 @@ def test_from_standard_input(member: Member, data: bytes, password: str) -> None
 
 
 @pytest.mark.parametrize("words, data, cause", [
-    (ADD, b"", "--no-password"), (ADD, b"one\ntwo\n", "more than one line"), (ADD, b"\xe4\n", "not UTF-8"),
-    (ADD, b"\xef\xbb\xbfa\n", "byte order mark"), (("user", "add", "new:"), b"", "--no-password"),
+    (("user", "add", "root", "--interactive=false"), b"\n", "empty password"), (ADD, b"one\ntwo\n", "more than one line"), (ADD, b"\xe4\n", "not UTF-8"),
+    (ADD, b"\xef\xbb\xbfa\n", "byte order mark"), (("user", "add", "new"), b"\n\n", "--no-password"),
     (("user", "add", "new", "--new-user-password="), b"a\na\n", "--no-password"),
     (("user", "add", b"new:\xe4"), b"", "not UTF-8"),
     (("user", "add", "new", "--new-user-password", b"\xe4"), b"", "not UTF-8"),
@@ -93,8 +93,13 @@ def test_rejected(member: Member, words: tuple[Word, ...], data: bytes, cause: s
     assert accepts(member, "u", "p")
 
 
-def test_user_that_takes_no_password(member: Member) -> None:
-    succeeds(ctl(member, "--user", "root:p", "user", "add", "new", "--no-password"))
+@pytest.mark.parametrize("words, data", [
+    ((*ADD[:3], "--no-password"), b""), (ADD, b"\n"), (ADD, b""), (("user", "add", "new:"), b"")])
+def test_user_that_takes_no_password(member: Member, words: tuple[Word, ...], data: bytes) -> None:
+    added = succeeds(ctl(member, "--user", "root:p", *words, data=data))
+    assert (b"only with a certificate" in added.stderr) == ("--no-password" not in words)
+    with Client(member.client) as client:
+        assert not client.call("Authenticate", name="new", password="").ok
     ended = ctl(member, "--user", "root:p", "user", "passwd", "new", "--interactive=false", data=b"a\n")
     fails(ended, "the password was not set")
     assert not ended.stdout

@@ -3,6 +3,7 @@
 import os
 import pathlib
 import re
+import shutil
 import socket
 
 import pytest
@@ -12,6 +13,8 @@ import rawhttp
 from auth_tools import CHEAP
 from corruption import destroy_database
 from harness import OURS, Cluster, Member, eventually
+from tls_certs import CA
+from tls_member import SecureMember, tls_flags
 from v3_client import Client
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd ignores these variables")
@@ -184,3 +187,30 @@ def test_configuration_commands(tmp_path) -> None:
                                ("ETCD_CONFIG_FILE", f"{tmp_path}/conf", "backslash")):
         done = harness.run([OURS, "config", "check"], environment={name: value})
         assert done.returncode == 1 and cause in done.stdout and "hush" not in done.stdout, done
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_certificate", [False, True])
+def test_member_without_its_volume_rejoins(closing, tmp_path, has_certificate) -> None:
+    """A certificate identifies no user with the role root, so the member needs the password even with one."""
+    ca = CA(tmp_path, "ca")
+    flags = tls_flags(ca, ca.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth"))
+    members = [closing(SecureMember(f"m{n}", client_flags=flags, flags=CHEAP) if has_certificate
+                       else Member(f"m{n}", flags=CHEAP)) for n in range(3)]
+    for member in members:
+        member.initial_cluster, member.state = ",".join(f"{each.name}={each.peer}" for each in members), "auto"
+        member.environment = {VARIABLE: PASSWORD}
+        member.start()
+    for member in members:
+        assert_closed(member)
+        eventually(lambda m=member: b"repair_login_missing 0" in m.request("GET", "/metrics").body, 20, "the metric")
+    lost, old = members[2], members[2].id()
+    with Client(lost.client) as client:
+        assert client.call("Put", key="a", value="1", metadata=log_in(lost, PASSWORD)).ok
+    lost.kill()
+    shutil.rmtree(lost.data_dir)
+    lost.start()
+    eventually(lambda: lost.request("GET", "/readyz").status == 200, 90, "a voter")
+    with Client(lost.client) as client:
+        assert client.call("Range", key="a", metadata=log_in(lost, PASSWORD)).kvs[0].value == b"1"
+    assert len(lost.members()) == 3 and lost.id() != old and "hush" not in lost.log()

@@ -7,6 +7,7 @@ import os
 import random
 import re
 import select
+import shutil
 import signal
 import socket
 import ssl
@@ -18,6 +19,7 @@ from http.client import HTTPSConnection
 import pytest
 
 import harness
+from auth_tools import CHEAP, enable_auth
 from discovering import DNSMASQ, NameServer
 from tls_certs import CA
 from tls_member import PROGRAMS, SecureMember, tls_flags, curl, etcdctl, served_serial
@@ -475,7 +477,63 @@ def test_common_name_is_user(world, closing):
         "as expected\n")
 
 
+def test_gateway_has_no_identity_of_its_own(world, closing):
+    """In etcd 3.7.5, a request without the field Accept has the name of the member's certificate."""
+    root = world.ca.leaf("root", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    member = closing(SecureMember("infra0", client_flags=tls_flags(world.ca, root), flags=CHEAP)).start().wait_ready()
+    enable_auth(member)
+    for fields in ([], ["-H", "Accept:"], ["-H", "Accept:", "-H", "Grpc-Metadata-Accept: x"]):
+        status, _, body = curl(f"{member.secure}/v3/auth/user/list", "-d", "{}", *fields, ca=world.ca.cert,
+                               pair=world.clients["no common name"])
+        assert status == 400 and "user name is empty" in body
+
+
+@pytest.mark.long
+def test_promotion_at_a_follower(world, closing):
+    """The leader does not see the certificate of the client."""
+    members = [closing(SecureMember(f"m{n}", client_flags=tls_flags(world.ca, world.server),
+                                    flags=[*CHEAP, "--strict-reconfig-check=false"])) for n in range(3)]
+    learner = members[2]
+    for member in members:
+        member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in members[:2 + (member is learner)])
+    for member in [each.start() for each in members[:2]]:
+        member.wait_ready()
+    number = int(members[0].gateway("cluster/member/add", peerURLs=[learner.peer], isLearner=True).json()["member"]["ID"])
+    learner.state = "existing"
+    learner.start().wait_ready()
+    enable_auth(members[0])
+    root = world.ca.leaf("root")
+
+    def promote(pair):
+        follower = next(each for each in members[:2] if not each.is_leader())
+        return etcdctl(follower.secure, "member", "promote", f"{number:x}", ca=world.ca.cert, pair=pair)
+    harness.eventually(lambda: all(each.gateway("auth/user/list").status == 400 for each in members[:2]), 20, "auth")
+    assert promote(world.clients["good"]).returncode != 0
+    assert learner.request("GET", "/readyz/non_learner").status == 503
+    harness.eventually(lambda: promote(root).returncode == 0, 20, "the promotion")
+
+
 # MARK: files that change
+
+@pytest.mark.long
+def test_certificate_beside_the_old_key_leaks_nothing(world, closing):
+    pair = world.ca.leaf("rotated", san="IP:127.0.0.1", usage="serverAuth")
+    member = closing(SecureMember("infra0", client_flags=["--cert-file", pair.cert, "--key-file", pair.key]))
+    member.start().wait_ready()
+    shutil.copy(world.server.cert, pair.cert)
+
+    def memory_after(attempts):
+        for attempt in range(attempts):
+            # A new time of the file has the effect of the pause between two retries.
+            os.utime(pair.cert, (attempt, attempt))
+            socket.create_connection(harness.address_of(member.secure)).close()
+            member.request("GET", "/version")
+        assert answered(member.secure + "/version", ca=world.ca.cert)
+        return member.memory_kib("RssAnon")
+    before = memory_after(1000)
+    assert member.log().count("does not match") > 50
+    assert memory_after(3000) - before < 6000
+
 
 class Load:
     """A client that keeps writing with a given certificate, each time on a new connection."""

@@ -1,5 +1,5 @@
-"""Compares our etcdctl with etcd's: with the recorded outputs of 3.7.1 in testdata/releases, with a running 3.5.1, and
-for the v2 API with Debian's 3.4. To record the outputs again, run this file with the directory of etcd 3.7.1."""
+"""Compares our etcdctl with etcd's: with the recorded outputs of 3.7.5 in testdata/releases, with a running 3.5.1, and
+for the v2 API with Debian's 3.4. To record the outputs again, run this file with the directory of etcd 3.7.5."""
 
 import contextlib
 import json
@@ -25,7 +25,7 @@ from v3_client import Client, done
 from v3_ctl import Ctl, read_lines, stop
 from v3_twins import Twins
 
-RECORD = recordings.FOLDER / "3.7.1/etcdctl.xz"
+RECORD = recordings.FOLDER / "3.7.5/etcdctl.xz"
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd's server has no client")
 
 # Commands and flags that are new or have changed in 3.6 and 3.7.
@@ -143,7 +143,7 @@ def program(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def recorded():
-    """The outputs of 3.7.1, except where it succeeds with a command that it does not know."""
+    """The outputs of 3.7.5, except where it succeeds with a command that it does not know."""
     found = recordings.load(RECORD)
     found["help: help nosuch"][0] = 1
     found["help: lease nosuch"] = [1, [], ['Error: unknown command "nosuch" for "etcdctl lease"',
@@ -169,7 +169,7 @@ def outputs(program):
 @pytest.mark.parametrize("group", ["keys", "leases", "auth", "state", "newer", "alarms", "txn",
                                    "help", "streams"])
 def test_recorded(group, outputs, recorded):
-    """Every command prints the same as etcdctl 3.7.1, in every format."""
+    """Every command prints the same as etcdctl 3.7.5, in every format."""
     chosen = [label for label in recorded if label.startswith(group)]
     check([(label, recorded[label], outputs.get(label)) for label in chosen])
 

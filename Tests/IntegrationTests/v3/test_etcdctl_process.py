@@ -416,3 +416,20 @@ def test_program_names(tmp_path):
     for name in ["etcd-3.7", "etcd.exe", "etcd-ctlplane", "server"]:
         (tmp_path / name).symlink_to(OURS)
         assert output(name, "--version").startswith("etcd Version: "), name
+
+
+def test_timeout_at_a_frozen_member(start):
+    member = start()
+    member.pause()
+    commands = ["user list", "user add a:b", "user get a", "user delete a", "user grant-role a b", "role add a",
+                "role list", "role get a", "role grant-permission a read k", "lease list", "lease timetolive 1",
+                "auth status", "auth disable", "txn"]
+    processes = [subprocess.Popen([harness.OURS, "ctl", "--endpoints", member.client, "--command-timeout=200ms",
+                                   *command.split()], stdin=subprocess.PIPE, stderr=subprocess.PIPE)
+                 for command in commands]
+    try:
+        for process in processes:
+            assert b"deadline exceeded" in process.communicate(b"\n\n\n", 30)[1] and process.returncode, process.args
+    finally:
+        for process in processes:
+            process.kill()

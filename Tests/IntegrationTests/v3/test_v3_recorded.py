@@ -12,7 +12,7 @@ from v3_twins import verdict
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="3.4 is another release")
 # The marks that make our member emulate each recorded release. It behaves as the newest release by default.
-EMULATED = {"3.6.14": [pytest.mark.release("3.6")], "3.7.1": []}
+EMULATED = {"3.6.14": [pytest.mark.release("3.6")], "3.7.5": []}
 
 
 @functools.cache
@@ -27,7 +27,7 @@ def check(release, found, total):
 
 
 TABLES = [pytest.param(release, through, table, id=f"{release} {table} {through}",
-                       marks=EMULATED[release] + [pytest.mark.long] * (release != "3.7.1" and through != "grpc"))
+                       marks=EMULATED[release] + [pytest.mark.long] * (release != "3.7.5" and through != "grpc"))
           for release in recordings.releases() for through in ("grpc", "gateway")
           for table in recorded(release)[through]]
 
@@ -40,7 +40,7 @@ def test_table(release, through, table):
 
 @pytest.mark.parametrize("release", [
     pytest.param(release, marks=EMULATED[release]) for release in recordings.releases()])
-@pytest.mark.long_except("3.7.1")
+@pytest.mark.long_except("3.7.5")
 def test_streams(release):
     scripts = recorded(release)["streams"]
     check(release, recordings.script_differences(scripts), len(scripts))

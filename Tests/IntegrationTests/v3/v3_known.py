@@ -24,7 +24,7 @@ KNOWN = {
         "far too large:": "as above",
     },
     "3.6.14": RECORDED,
-    "3.7.1": RECORDED,
+    "3.7.5": RECORDED,
 }
 
 

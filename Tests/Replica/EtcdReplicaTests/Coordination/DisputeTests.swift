@@ -162,6 +162,16 @@ private struct DisputeTests {
         #expect(rejection == (isRejected ? .auth(.revisionOld) : nil))
     }
 
+    @Test(
+        "etcd checks permissions during an alarm from 3.5.36 on",
+        arguments: [
+            DisputedRule.deniedWriteDuringAlarm, .deniedAuthChangeDuringAlarm,
+        ])
+    func alarms(rule: DisputedRule) {
+        let concerned = ["3.4.45", "3.5.35", "3.5.36", "3.6.18"].compactMap { SemanticVersion($0) }
+        #expect(concerned.map(rule.concerns) == [true, true, false, false])
+    }
+
     @Test("apply notes a write transaction whose read fails")
     func failedRead() {
         let member = MixedMember(beside: "3.6.14")
