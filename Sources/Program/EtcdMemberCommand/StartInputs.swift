@@ -116,7 +116,9 @@ extension StartInputs {
         attempt(.error) {
             if let problem = raiseLimits() { throw BootstrapError(description: problem) }
             let silent = Logger(label: "check") { _ in SwiftLogNoOpLogHandler() }
-            _ = try StartInputs(config, provided: service.map(provided) ?? [], logger: silent)
+            _ = try StartInputs(
+                config, provided: service.map { provided(by: $0, for: config) } ?? [],
+                logger: silent)
         }
         guard problems.isEmpty else { return problems }
         problems += [MemberTLS.peerProblem(of: config), MemberTLS.clientProblem(of: config)]
@@ -131,12 +133,25 @@ extension StartInputs {
     }
 
     /// Returns the directories that the service gets at its start. Its script `provide-directory`
-    /// takes that of etcd's packages, unless another user has it.
-    private static func provided(by service: ServiceUnit) -> [String] {
-        var status = stat()
-        let isFree = stat(ServiceUnit.etcdDirectory, &status) != 0 || status.st_uid == 0
-        return service.ownDirectories
-            + (service.providesEtcdDirectory && isFree ? [ServiceUnit.etcdDirectory] : [])
+    /// takes that of etcd's packages, or one in it, if it has only empty directories of root.
+    private static func provided(by service: ServiceUnit, for config: ServerConfig) -> [String] {
+        func isFree(_ path: String, isWhole: Bool = true) -> Bool {
+            var status = stat()
+            if lstat(path, &status) != 0 { return errno == ENOENT }
+            guard isWhole else { return status.st_uid == 0 }
+            let names = (try? PosixFileSystem().list(path)) ?? []
+            return status.st_uid == 0 && status.st_mode & S_IFMT == S_IFDIR
+                && names.allSatisfy { isFree("\(path)/\($0)") }
+        }
+        let top = ServiceUnit.etcdDirectory
+        guard service.providesEtcdDirectory, isFree(top, isWhole: false) else {
+            return service.ownDirectories
+        }
+        let children = [config.dataDirectory, config.walDirectory].filter {
+            $0.hasPrefix(top + "/")
+        }
+        .compactMap { $0.dropFirst(top.count).split(separator: "/").first }.map { "\(top)/\($0)" }
+        return service.ownDirectories + ([top] + children).filter { isFree($0) }
     }
 
     /// Returns the paths that the sandbox of the service would deny, although this process may use

@@ -128,6 +128,16 @@ struct TLSRuleTests {
         #expect(!config.clientTLS.isGenerated && config.peerTLS.isGenerated)
         let messages = notices(outcome).map(\.message)
         #expect(messages.contains("ignoring client auto TLS since certs given"))
+        let strict = [
+            "--peer-client-cert-auth", "--peer-trusted-ca-file=/ca", "--client-cert-auth",
+        ]
+        let generated = started(load(strict + ["--auto-tls", "--peer-auto-tls"]))
+        #expect(
+            generated?.peerTLS.clientCertAuth == false && generated?.peerTLS.trustedCAFile == "")
+        #expect(generated?.clientTLS.clientCertAuth == false)
+        #expect(
+            started(load(["--auto-tls", "--trusted-ca-file=/ca"]))?.clientTLS.trustedCAFile == "/ca"
+        )
         let peer = notices(load(peerPair + ["--peer-auto-tls"])).map(\.message)
         #expect(peer.contains("ignoring peer auto TLS since certs given"))
     }

@@ -96,11 +96,14 @@ struct UnreadSettingTests {
             secureYAML + "cert-file: /other\nauto-tls: true\nca-file: /ca",
             secureYAML + "  verify: true", secureYAML + "  peer-auto-tls: true",
             "cert-file: /c\nkey-file: /k\nclient-cert-auth: true\npeer-trusted-ca-file: /ca",
-            "data_dir: default.etcd/", "initial_cluster_token: a\ninitial_cluster_state: new",
-            "initial_cluster: default=http://localhost:2380", "apiVersion: v1",
+            "data_dir: ./default.etcd/", "initial_cluster_token: a\ninitial_cluster_state: new",
+            "initial_cluster: default=http://localhost:2380", "apiVersion: v1\nname: a",
             "data-dir: /d\nbackup: {data-dir: /b}", "grafana: {join: 'http://a:1'}",
             "initial-cluster: default=http://localhost:2380\nregistry: http://a:1",
             "backup_recipients: age1",
+            "listen-peer-urls: https://127.0.0.1:1\npeer-transport-security: {auto-tls: true, peer-client-cert-auth: true}",
+            "prometheus: {data-dir: /p}", "audit: {log: true}",
+            "backup: {url: /b}",
         ])
     func withoutEffect(text: String) {
         #expect(notices(file(text)).contains { $0.message.hasPrefix("unrecognized key") })
@@ -113,6 +116,15 @@ struct UnreadSettingTests {
         }
         expectRefusal(
             load(["--config=/e"], files: ["/e": "data-dir: /d"]), "correct: --config-file /e")
+        for text in [
+            "export ETCD_CONFIG_FILE=/e", "DAEMON_ARGS=--config-file /e",
+            "Environment=ETCD_CONFIG_FILE=/e",
+        ] {
+            let outcome = load(
+                [], [Setting.serviceFileVariable: "/s"],
+                files: ["/s": text, "/e": "ETCD_ROOT_PASSWORD=hush"])
+            expectRefusal(outcome, "without authentication", "correct: --config-file /e")
+        }
     }
 
     @Test(
@@ -129,7 +141,10 @@ struct UnreadSettingTests {
         arguments: [
             ("ETCD_DATADIR", "/d", "ETCD_DATA_DIR=/d"),
             ("ETCD_CFG_WAL_DIR", "/w", "ETCD_WAL_DIR=/w"),
-            ("ETCD_INITIALCLUSTER", "b=http://b:1", "ETCD_INITIAL_CLUSTER=b=http://b:1"),
+            (
+                "ETCD_INITIALCLUSTER", "a=http://a:1,b=http://b:1",
+                "ETCD_INITIAL_CLUSTER=a=http://a:1,b"
+            ),
             ("ETCD_START_FROM_SNAPSHOT", "yes", "first run: etcd-swift snapshot restore FILE"),
             ("ETCD_DISASTER_RECOVERY", "TRUE", "first run: etcd-swift snapshot restore FILE"),
         ])
@@ -234,7 +249,7 @@ struct UnreadSettingTests {
                     + "  auto-tls: true", "repeated later"
             ),
             ("initial-cluster:\nb: http://b:1", "looks like a member"),
-            ("kind: Pod\nspec:\n  containers:\n  - name: etcd", "manifest"),
+            ("apiVersion: apps/v1\nkind: StatefulSet", "manifest"),
             ("data_dir: &d /d", "correct: data-dir: '/d'"),
             ("name: a\n---\ndata-dir: /d\n]", "line 4"),
             (
@@ -357,32 +372,51 @@ struct ServiceFileTests {
             ("# C:\\\nETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
             ("ETCD_HOST_WHITELIST=a,\\\r\nb\r\n", "ETCD_HOST_WHITELIST=\"a,b\""),
             ("ETCD_AUDIT_LOG='a\\b'", "ETCD_AUDIT_LOG=\"a\\\\b\""),
-            ("DATA_DIR=/other", "ETCD_DATA_DIR=\"/other\""),
+            ("data-dir=/other", "ETCD_DATA_DIR=\"/other\""),
             ("DAEMON_ARGS=--audit-log /a", "ETCD_AUDIT_LOG=\"/a\""),
             ("\u{A0}ETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
             ("\u{FEFF}# a=\"\nETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
             ("export ETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
+            ("ETCD_AUDIT_LOG /a", "ETCD_AUDIT_LOG=\"/a\""),
+            ("ETCD_AUDIT_LOG=\"/a", "ETCD_AUDIT_LOG=\"/a\""),
+            ("ETCD_NAME=a\ndata-dir: /d", "ETCD_DATA_DIR=\"/d\""),
+            ("ETCD_NAME=a\nclient-cert-auth: true", "ETCD_CLIENT_CERT_AUTH=\"true\""),
+            ("export ETCD_ROOT_PASSWORD=hush", "ETCD_ROOT_PASSWORD=***"),
+            ("Environment=ETCD_ROOT_PASSWORD=hush", "ETCD_ROOT_PASSWORD=***"),
             ("[Service]\nEnvironment=ETCD_AUDIT_LOG=/a", "ETCD_AUDIT_LOG=\"/a\""),
         ])
     func dropped(text: String, line: String) {
         expectRefusal(start(text), "\(serviceFile):", "   correct: \(line)\n")
         let checked = check(["--config-file", serviceFile], files: [serviceFile: text])
         #expect(checked.code == 1 && checked.text.contains("   correct: \(line)\n"))
+        #expect(!checked.text.contains("hush"))
     }
 
     @Test(
         "other lines that systemd drops are named, and have no effect in the check either",
         arguments: [
             "MAX_WALS=9", "max-wals=9", "\u{FEFF}ETCD_MAX_WALS=9", "export ETCD_MAX_WALS=9",
-            "set -a", "// a comment", "CERT_FILE=/c", "force-new-cluster=true",
+            "set -a", "// ETCD_DATA_DIR=/old", "// set ETCD_ROOT_PASSWORD to it",
+            "export DB_PASS=hush", "TOKEN='hush", "CERT_FILE=/c", "DATA_DIR=/d", "BACKUP_URL=/b",
+            "force-new-cluster=true",
         ])
     func harmless(text: String) {
         for outcome in [
             start(text), load(["--config-file", serviceFile], files: [serviceFile: text]),
         ] {
-            #expect(started(outcome)?.maxWALs == 5)
+            #expect(started(outcome)?.maxWALs == 5 && !"\(notices(outcome))".contains("hush"))
             #expect(notices(outcome).contains { $0.message.hasPrefix("\(serviceFile):1") })
         }
+    }
+
+    @Test(
+        "a dropped directory is not replaced by that of the unit",
+        arguments: [
+            "export ETCD_DATA_DIR=/d", "ETCD_DATA_DIR: /d", "Environment=ETCD_DATA_DIR=/d",
+            "DAEMON_ARGS=--data-dir=/d",
+        ])
+    func directory(text: String) {
+        expectRefusal(start(text, passed: ["ETCD_DATA_DIR": "/unit"]), "on other data")
     }
 
     @Test("a line that this systemd has passed on is accepted, and messages name it")

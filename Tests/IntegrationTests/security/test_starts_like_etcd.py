@@ -30,7 +30,7 @@ FOREIGN_VARIABLES = {
     "ETCD_SERVICE_PORT": "2379", "ETCD_CLIENT_CERT": "/c.pem", "ETCD_WAL_DISK": "/dev/sdc", "ETCD_CAFILE": "/ca.pem",
     "ETCD_SNAPSHOT_ARGS": "--data-dir /restored", "ETCD_ROOT_USER": "root", "ETCD_PEER_CERT_DIR": "/pki"}
 FOREIGN_KEYS = {"registry": "http://127.0.0.1:1", "data-disk": "/dev/sdb", "ca-cert-file": "/ca.pem",
-                "apiVersion": "v1", "exporter": {"name": "a", "join": "http://127.0.0.1:1"}, "cluster-state": "existing"}
+                "apiVersion": "v1", "exporter": {"data-dir": "/e", "trusted-ca-file": "/c"}, "cluster-state": "existing"}
 
 
 @pytest.fixture(scope="module")
@@ -129,7 +129,7 @@ def misplace(case, name, value):
         spellings = ["ETCD_" + name.upper().replace("-", ""), variable(name).lower(), variable(f"swift-{name}")]
         # Bitnami's variables for TLS are refused even if no URL has TLS.
         if name.removeprefix(side) not in IN_MAPS or f"{side}cert-file" in case.settings:
-            spellings += [variable(f"cfg-{name}")] * (name != "tls-min-version")
+            spellings += [variable(f"cfg-{name}")]
         forms = [({}, {each: value}) for each in spellings]
         forms += [({}, {"ETCD_OPTS": f"--{name}={text(value)}"}), ({}, {variable(typo): value})]
     keys, variables = form = random.choice(forms)

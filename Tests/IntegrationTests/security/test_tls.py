@@ -19,6 +19,7 @@ from http.client import HTTPSConnection
 import pytest
 
 import harness
+import rawhttp
 from auth_tools import CHEAP, enable_auth
 from discovering import DNSMASQ, NameServer
 from tls_certs import CA
@@ -401,8 +402,8 @@ def test_generated_certificates(closing, etcd):
     cluster = harness.Cluster(0)
     closing(cluster)
     cluster.members = [
-        SecureMember(f"infra{number}", program, client_flags=["--auto-tls"],
-                     peer_flags=["--peer-auto-tls"]) for number, program in enumerate(programs)]
+        SecureMember(f"infra{number}", program, client_flags=["--auto-tls", "--client-cert-auth"],
+                     peer_flags=["--peer-auto-tls", "--peer-client-cert-auth"]) for number, program in enumerate(programs)]
     for member in cluster.members:
         member.initial_cluster = ",".join(f"{m.name}={m.peer}" for m in cluster.members)
         member.start()
@@ -508,7 +509,11 @@ def test_promotion_at_a_follower(world, closing):
         follower = next(each for each in members[:2] if not each.is_leader())
         return etcdctl(follower.secure, "member", "promote", f"{number:x}", ca=world.ca.cert, pair=pair)
     harness.eventually(lambda: all(each.gateway("auth/user/list").status == 400 for each in members[:2]), 20, "auth")
-    assert promote(world.clients["good"]).returncode != 0
+    assert "user name is empty" in promote(world.clients["no common name"]).stderr
+    for fields in ([], [("X-Etcd-Swift-Permitted", "1")]):
+        leader = next(each for each in members[:2] if each.is_leader())
+        refused = rawhttp.request(harness.address_of(leader.peer), "POST", f"/members/promote/{number}", headers=fields)
+        assert b"user name is empty" in refused.body
     assert learner.request("GET", "/readyz/non_learner").status == 503
     harness.eventually(lambda: promote(root).returncode == 0, 20, "the promotion")
 

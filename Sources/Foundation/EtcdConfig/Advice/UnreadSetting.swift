@@ -9,8 +9,8 @@ struct UnreadSetting {
     let text: String
     /// Why it has no effect, with its place.
     let cause: String
-    /// Whether any other value of the setting is meant to take its place.
-    var yieldsToOthers: Bool = false
+    /// Whether a value in a YAML file would take its place.
+    var yieldsToYAML: Bool = true
     /// Whether it can only be meant for this member, so that it asks for TLS even if no URL does.
     var isAddressed: Bool = false
     /// What to do, if `text` is not the whole value.
@@ -37,16 +37,18 @@ extension UnreadSetting {
     }
 
     /// Returns the setting whose name an unknown variable or key has, letter for letter. The key
-    /// may be in the wrong map of a YAML file.
+    /// may be in the wrong map of a YAML file, unless that may be the map of another program.
     static func name(of key: String) -> String? {
-        let path = key.split(separator: ".")
-        guard let last = path.last, path.count > 1 else { return spellings[letters(key)] }
-        let (map, leaf) = (letters(path[path.count - 2]), letters(last))
+        let path = key.split(separator: ".").map(letters)
+        guard let leaf = path.last, let map = path.dropLast().last else {
+            // Scripts have variables of their own, such as `DATA_DIR`.
+            let isGeneral = key.wholeMatch(of: #/(?!ETCD|INITIAL)[A-Z]+(_[A-Z]+)?/#) != nil
+            return isGeneral ? nil : spellings[letters(key)]
+        }
         let side = ["peer", "client"].first(where: map.hasPrefix)
-        // The maps of other programs have single words such as `name`, too.
-        let isOwn = map.hasSuffix("security") || !last.allSatisfy(\.isLowercase)
+        guard side != nil || ["", "security", "tls"].contains(map) else { return nil }
         let inMap = side.map { [$0 + "transportsecurity" + leaf, $0 + leaf] } ?? []
-        return ([letters(key)] + inMap + (isOwn ? [leaf] : [])).compactMap { spellings[$0] }.first
+        return (inMap + [leaf]).compactMap { spellings[$0] }.first
     }
 
     /// Returns the setting from which an unknown name differs in one letter. That is only a hint.
@@ -59,23 +61,18 @@ extension UnreadSetting {
         }
         return near.values.min()
     }
-}
 
-extension Setting {
     /// Returns the settings that stand as `--flag VALUE` or `ETCD_NAME=VALUE` within a text.
-    static func mentioned(in text: String) -> [(setting: Setting, text: String)] {
+    static func mentioned(in text: String) -> [(name: String, text: String)] {
         let words = text.withoutQuotes.split(whereSeparator: \.isWhitespace)
         return zip(words, words.dropFirst() + [""]).compactMap { word, next in
             let start = word.firstRange(of: "ETCD_")?.lowerBound ?? word.startIndex
-            let name = word[start...].prefix { $0 != "=" }
-            let value = name.endIndex < word.endIndex ? word[name.endIndex...].dropFirst() : nil
-            if let value, let (_, setting) = with(variable: String(name)) {
-                return (setting, String(value))
-            }
-            guard name.hasPrefix("--"), let setting = named(String(name.dropFirst(2))) else {
-                return nil
-            }
-            return (setting, String(value ?? (setting.kind == .bool ? "true" : next)))
+            let key = word[start...].prefix { $0 != "=" }
+            let value = key.endIndex < word.endIndex ? word[key.endIndex...].dropFirst() : nil
+            guard key.hasPrefix("--") || key.hasPrefix("ETCD_") && value != nil,
+                let name = name(of: String(key))
+            else { return nil }
+            return (name, String(value ?? (Setting.named(name)?.kind == .bool ? "true" : next)))
         }
     }
 }

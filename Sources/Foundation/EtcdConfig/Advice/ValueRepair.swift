@@ -10,7 +10,7 @@ package struct ValueRepair {
     /// The corrections that it needs, such as `add http://`.
     package private(set) var instructions: [String] = []
     /// The other settings in the value, as when two lines or two arguments have become one.
-    private(set) var swallowed: [(setting: Setting, text: String)] = []
+    private(set) var swallowed: [(name: String, text: String)] = []
     /// Whether `text` is no correction, because only the operator knows the value.
     private(set) var needsValue: Bool = false
 
@@ -60,8 +60,8 @@ package struct ValueRepair {
     }
 
     private mutating func removeSettings() {
-        swallowed = Setting.mentioned(in: text)
-        let names = swallowed.map { "--\($0.setting.name)" }
+        swallowed = UnreadSetting.mentioned(in: text)
+        let names = swallowed.map { "--\($0.name)" }
         let variable = text.ranges(of: "ETCD_").first { range in
             text[range.upperBound...].prefix(80).first {
                 $0 != "_" && !$0.isUppercase && !$0.isNumber

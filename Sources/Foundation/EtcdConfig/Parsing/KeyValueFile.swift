@@ -97,8 +97,9 @@ struct KeyValueFile {
                 // Parse the following lines anyway, to report their errors.
                 (rest, line) = after
                 let shown = String(decoding: taken { KeyValueFile.isLineEnd($0) }, as: UTF8.self)
-                let value = Self.isSecret(key) ? Secrets.mask : Secrets.hidden(inAddress: shown)
-                errors.append((start, "the quotes of \(key) are not closed: \(value)", ""))
+                let reason = "the quotes of \(key) are not closed: "
+                let value = Self.hidden(line: "\(key)=\(shown)").trimmingPrefix("\(key)=")
+                errors.append((start, reason + value, "\(key)=\(shown)"))
             }
         }
     }
@@ -107,11 +108,12 @@ struct KeyValueFile {
         ["PASSWORD", "USER", "SECRET"].contains { name.uppercased().contains($0) }
     }
 
-    /// Returns an invalid line for an error message. If it names a password, a user or a secret,
-    /// the rest of the line is masked.
+    /// Returns an invalid line for an error message. If it names a password, a user, a secret
+    /// or a variable of another program, the rest of the line is masked.
     private static func hidden(line: String) -> String {
         let words = line.split { " \t=:".contains($0) }
-        let name = words.first { isSecret($0) }
+        let assigned = words.first { line[$0.endIndex...].hasPrefix("=") && !$0.contains("ETCD_") }
+        let name = words.first { isSecret($0) || $0.startIndex == assigned?.startIndex }
         guard let name, name.endIndex < line.endIndex, !line[..<name.endIndex].contains("://")
         else { return Secrets.hidden(inAddress: line) }
         return line[...name.endIndex] + Secrets.mask

@@ -80,8 +80,9 @@ package struct MemberArguments {
     /// Returns the error for an argument such as `"--name infra0"`.
     private static func advice(forSeveralWords argument: String) -> String {
         let words = argument.split(whereSeparator: \.isWhitespace).map(String.init)
-        let flags = Setting.mentioned(in: argument).map {
-            "\n   correct: --\($0.setting.name)=\($0.setting.shown($0.text))"
+        let flags = UnreadSetting.mentioned(in: argument).filter { $0.name != "root-password" }.map
+        {
+            "\n   correct: --\($0.name)=\(Setting.named($0.name)?.shown($0.text) ?? $0.text)"
         }
         return "flag provided but not defined: -\(words[0].drop { $0 == "-" })"
             + "\n   the argument contains a blank; in a list, as in a compose file, write each "

@@ -79,16 +79,26 @@ extension SettingSources {
         let file = KeyValueFile(bytes)
         for (line, reason, text) in file.errors {
             let cause = "\(path):\(line): \(reason)"
-            let assignment = text.replacing(": ", with: "=", maxReplacements: 1)
-            let lines = Setting.mentioned(in: assignment).map {
-                "\($0.setting.variable)=\(KeyValueFile.quoted($0.setting.shown($0.text)))"
+            let statement = text.hasPrefix("//") ? "" : text
+            // Such a line may be YAML, or lack its equals sign.
+            let key = String(statement.prefix { !":= \t".contains($0) })
+            let rest = statement.dropFirst(key.count).drop(while: ":= \t".contains)
+            let meant =
+                UnreadSetting.name(of: key).map { [(name: $0, text: String(rest))] }
+                ?? UnreadSetting.mentioned(in: statement)
+            unread += meant.filter { _ in isOfService }.map {
+                UnreadSetting(
+                    name: $0.name, text: $0.text, cause: cause, isAddressed: key == $0.name)
             }
-            noteSettings(in: isOfService ? assignment : "", cause)
-            let isHarmless = isOfService && !cause.contains(RootPasswordSource.variable)
+            let lines = meant.compactMap { name, text in
+                Setting.named(name).map {
+                    "\($0.variable)=\(KeyValueFile.quoted($0.shown(text.withoutQuotes)))"
+                }
+            }
             problems.append(
                 ConfigProblem(
-                    isHarmless ? .warning : .error, setting: "config-file",
-                    cause + (text.isEmpty ? "" : "\n   \(Self.otherLines)"), corrections: lines))
+                    isOfService ? .warning : .error, setting: "config-file",
+                    cause + (meant.isEmpty ? "\n   \(Self.otherLines)" : ""), corrections: lines))
         }
         checkMembers(path, file.entries.map { ($0.key, $0.value, $0.line) })
         let hasVariables = isOfService || file.entries.contains { $0.key.hasPrefix("ETCD_") }
@@ -106,12 +116,13 @@ extension SettingSources {
                 for line in lines where line.trimmingBlanks.hasPrefix(entry.key) {
                     noteSettings(in: String(line), cause)
                 }
-                warn("config-file", cause, [:])
+                problems.append(
+                    ConfigProblem(isOfService ? .warning : .error, setting: "config-file", cause))
                 return false
             } else if setting == nil, !entry.isRootPassword, !entry.isConfigFile {
                 return true
             } else if hasVariables, entry.key != entry.variable, !entry.value.isEmpty {
-                cause = "\(place) is not the name of a variable, and is ignored"
+                cause = "\(place) is not the name of an ETCD_ variable, and is ignored"
             } else if entry.value.unicodeScalars.contains("\u{FFFD}") {
                 problem(name, "\(place): \(Self.notUTF8)")
                 return true
@@ -127,6 +138,7 @@ extension SettingSources {
                 return true
             }
             warn(name, cause, [:])
+            if UnreadSetting.name(of: entry.key) == nil { return false }
             unread.append(
                 UnreadSetting(
                     name: name, text: entry.value, cause: cause, isAddressed: entry.key == name))
@@ -155,7 +167,7 @@ extension SettingSources {
             UnreadSetting(
                 name: "initial-cluster",
                 text: start + rest.map { ",\($0.key)=\($0.text)" }.joined(),
-                cause: "\(path):\(next.line): \(next.key) looks like a member",
+                cause: "\(path):\(next.line): \(next.key) looks like a member", yieldsToYAML: false,
                 advice: "write all members as NAME=URL,NAME=URL on the one line of initial-cluster")
         )
     }
@@ -228,23 +240,25 @@ extension SettingSources {
         }
         checkMembers(path, file.entries.map { ($0.key, $0.isNull ? "" : $0.text, $0.line) })
         for warning in file.warnings { warn("config-file", "\(path): \(warning)", [:]) }
+        if file.entries.contains(where: { $0.key == "apiVersion" }),
+            !file.entries.contains(where: { Setting.isKnown(yamlKey: $0.key) })
+        {
+            return problem(
+                "config-file", "\(path) is a manifest of Kubernetes; give its flags instead")
+        }
         for entry in file.entries { take(entry, path) }
         for entry in file.ignoredEntries where !entry.isNull {
             guard let (_, setting) = Setting.with(yamlKey: entry.key) else { continue }
-            noteIgnored(
-                setting, entry.text,
+            let cause =
                 "\(path):\(entry.line): \(entry.key) is in a map that is repeated later, or in a "
-                    + "second YAML document")
+                + "second YAML document"
+            unread.append(UnreadSetting(name: setting.name, text: entry.text, cause: cause))
         }
     }
 
     private mutating func take(_ entry: YAMLFile.Entry, _ path: String) {
         let origin = SettingOrigin.yamlFile(path: path, line: entry.line)
         let known = Setting.with(yamlKey: entry.key)
-        if entry.key == "spec.containers" {
-            return problem(
-                "config-file", "\(path) is a manifest of Kubernetes; give its flags instead")
-        }
         if let defect = entry.defect, Setting.isKnown(yamlKey: entry.key) {
             let line = known.flatMap { name, setting in
                 entry.meant.map { settings.line(setting.name, setting.shown($0), as: origin) }

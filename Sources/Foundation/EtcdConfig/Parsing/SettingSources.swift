@@ -72,24 +72,27 @@ struct SettingSources {
             guard prefix.last == "_", prefix.sorted() == "ETCD_".sorted() else { continue }
             if !text.isEmpty { reportUnknownVariable(variable, text) }
         }
+        if isComplete { reportIneffective() } else { readVariables() }
+        readFlags(areIgnored: isComplete)
+        for setting in Setting.all where settings.isSet(setting.name) && !setting.hasPassword {
+            noteSettings(
+                in: settings.text(setting.name),
+                "--\(setting.name) has another setting in its value")
+        }
         for file in unread where file.name == "config-file" && configFile == nil {
             note(file: file, contents: contents)
-        }
-        if isComplete {
-            reportIneffective()
-        } else {
-            readVariables()
-            readFlags()
         }
     }
 
     // MARK: Flags
 
-    private mutating func readFlags() {
+    /// As in etcd, the syntax is checked even if a YAML file replaces the flags.
+    private mutating func readFlags(areIgnored: Bool) {
         for (flag, text) in arguments.flags {
             guard let setting = Setting.named(flag.name) else { continue }
             do {
                 let value = try setting.read(text ?? "true")
+                if areIgnored { continue }
                 override(setting, by: "--\(flag.name)", value)
                 assign(value, to: setting, origin: .flag, spelling: flag.name)
             } catch {
@@ -152,7 +155,7 @@ struct SettingSources {
             unread.append(
                 UnreadSetting(
                     name: name, text: text, cause: cause,
-                    yieldsToOthers: key.contains(".") && Setting.named(name)?.kind != .bool,
+                    yieldsToYAML: !origin.isYAML || Setting.named(name)?.kind != .bool,
                     isAddressed: key.hasPrefix("ETCD_CFG_")))
         }
         // The units of other packages put such a variable on the command line.
@@ -163,7 +166,9 @@ struct SettingSources {
 
     /// Notes the flags and variables within a text that is ignored.
     mutating func noteSettings(in text: String, _ cause: String) {
-        for (setting, value) in Setting.mentioned(in: text) { noteIgnored(setting, value, cause) }
+        unread += UnreadSetting.mentioned(in: text).map {
+            UnreadSetting(name: $0.name, text: $0.text, cause: cause)
+        }
     }
 
     /// Warns about an unknown variable or key, without its value, which may be a password.
@@ -175,7 +180,7 @@ struct SettingSources {
             hint = "removed in etcd 3; use \(Setting.variable(for: successor))"
         } else if origin.isYAML, let name = UnreadSetting.name(of: key) {
             let place = Setting.named(name)?.yamlKey
-            hint = place.map { "in a file it belongs to \($0)" } ?? "only a flag sets it"
+            hint = place.map { "in a file it belongs to \($0)" } ?? "a YAML file cannot set it"
         } else if let name = UnreadSetting.name(of: key) ?? UnreadSetting.name(like: key) {
             let path = Setting.named(name)?.yamlKey ?? name
             hint = "did you mean \(origin.isYAML ? path : Setting.variable(for: name))?"
@@ -189,21 +194,19 @@ struct SettingSources {
             ["key": key, "place": origin.text, "hint": hint])
     }
 
-    /// Notes a setting that is ignored, unless another source sets it in its place.
-    mutating func noteIgnored(_ setting: Setting, _ text: String, _ cause: String) {
-        unread.append(
-            UnreadSetting(name: setting.name, text: text, cause: cause, yieldsToOthers: true))
-    }
-
     /// Notes the settings of a configuration file whose flag or variable is misspelt.
     private mutating func note(file: UnreadSetting, contents: (String) throws -> [UInt8]) {
         var other = SettingSources(
-            arguments: MemberArguments([]), environment: ["ETCD_CONFIG_FILE": file.text])
+            arguments: MemberArguments([]),
+            environment: ["ETCD_CONFIG_FILE": file.text.withoutQuotes])
         other.read(contents: contents)
-        for name in Setting.all.map(\.name) where other.settings.isSet(name) {
+        let names = Setting.all.map(\.name).filter(other.settings.isSet)
+        var found = names.map { ($0, other.settings.text($0)) }
+        if other.rootPassword != nil { found.append(("root-password", Secrets.mask)) }
+        for (name, text) in found {
             unread.append(
                 UnreadSetting(
-                    name: name, text: other.settings.text(name), cause: file.cause,
+                    name: name, text: text, cause: file.cause,
                     advice: "--config-file \(Settings.shellQuoted(file.text))"))
         }
     }
@@ -304,21 +307,14 @@ struct SettingSources {
             let cause = "--\(flag.name) has no effect: \(path) replaces all flags"
             warn(flag.name, cause, [:])
             if let setting = Setting.named(flag.name) {
-                noteIgnored(setting, text ?? "true", cause)
+                unread.append(UnreadSetting(name: setting.name, text: text ?? "true", cause: cause))
             }
         }
         for (variable, text) in environment.sorted(by: { $0.key < $1.key }) {
             guard let (name, setting) = Setting.with(variable: variable) else { continue }
             let cause = "\(variable) has no effect: \(path) replaces all variables"
             warn(name, cause, [:])
-            noteIgnored(setting, text, cause)
-        }
-        // As in etcd, their syntax is checked anyway.
-        for (flag, text) in arguments.flags {
-            guard let setting = Setting.named(flag.name) else { continue }
-            do { _ = try setting.read(text ?? "true") } catch {
-                reportFlag(flag, text ?? "", setting, error)
-            }
+            unread.append(UnreadSetting(name: setting.name, text: text, cause: cause))
         }
     }
 }

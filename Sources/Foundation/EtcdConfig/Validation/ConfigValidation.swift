@@ -43,14 +43,12 @@ struct CheckedSettings {
         let settings = sources.settings
         let member = ConfiguredMember(settings, host: host)
         self.member = member
-        let unread = host.isTool ? nil : UnreadRules(sources, member: member)
-        let sourceRules = SourceRules(
-            settings: settings, member: member, unread: unread, findings: findings)
+        let sourceRules = SourceRules(settings: settings, member: member, findings: findings)
         let gateRules = FeatureGateRules(settings: settings, findings: findings)
         let protectionRules = ProtectionRules(settings: settings, findings: findings)
         let authRules = AuthRules(settings: settings, findings: findings)
 
-        unread?.check(findings)
+        if !host.isTool { UnreadRules(sources, member: member).check(findings) }
         sourceRules.check(invalidVariables: host.invalidVariables)
         gates = gateRules.check()
         LimitRules(settings: settings, findings: findings).check()

@@ -100,7 +100,9 @@ extension AdmissionDriver {
         try? await JoinClient.withClient(join, config, attempt: attempt, loop: queries.loop) {
             client -> RunningCluster? in
             // Authentication needs a quorum, too, so a client with a user cannot list the members.
-            if !join.user.isEmpty { return await callingCluster(client) }
+            if !join.user.isEmpty || config.rootPassword != nil {
+                return await callingCluster(client)
+            }
             guard try await client.status().leader == 0 else { return nil }
             return try await client.members(linearizable: false)
         }

@@ -12,7 +12,7 @@ import EtcdTLS
 import RuntimeCore
 import RuntimePosix
 
-/// Measures the free disk space, looks for the files, and checks the password of `--join-user`.
+/// Measures the free disk space, looks for the files, and checks the password for joins.
 ///
 /// These can block, so they run once a second on a thread of their own, and `/metrics` shows the
 /// latest results. Callable from any thread.

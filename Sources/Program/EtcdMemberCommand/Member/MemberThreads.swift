@@ -29,7 +29,7 @@ struct MemberThreads: Sendable {
     let syncs = ThreadPool(name: "syncs", threadsMax: 1)
     /// Reads entries for followers from the WAL, and is the stand-in of `ApplyBorrowing`.
     let walReads = ThreadPool(name: "walReads", threadsMax: 1)
-    /// Measures the free disk space, and checks the password of `--join-user`.
+    /// Measures the free disk space, and checks the password for joins.
     let checks = ThreadPool(name: "checks", threadsMax: 1)
 
     init() { background.start() }

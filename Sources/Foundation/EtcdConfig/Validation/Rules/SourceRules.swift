@@ -4,8 +4,6 @@
 struct SourceRules {
     let settings: Settings
     let member: ConfiguredMember
-    /// `nil` for a tool.
-    let unread: UnreadRules?
     let findings: ConfigDiagnostics
 
     /// Checks all settings that were given.
@@ -37,8 +35,8 @@ struct SourceRules {
     }
 
     /// Reports a valid value that contains quotes, a comment, typographic characters or the like.
-    /// etcd starts with them. It is an error if the value hides a password or a setting that
-    /// matters, or names a directory without the member's data.
+    /// etcd starts with them. It is an error if the value hides a password, or
+    /// names a directory without the member's data.
     private func checkExtras(of setting: Setting) {
         let text = settings.text(setting.name)
         if Secrets.isPEM(text) {
@@ -58,22 +56,19 @@ struct SourceRules {
             : member.hasData
                 ? "; the member's data is stored under this name, so move it when you correct the "
                     + "setting" : "; under this name, the member would start without data"
-        let hidesSetting = repair.swallowed.contains {
-            unread?.risk(without: UnreadSetting(name: $0.setting.name, text: $0.text, cause: ""))
-                != nil
-        }
         let hidesPassword =
             repair.extras.contains(ValueRepair.otherSetting)
-            && (text.contains("PASSWORD") || Secrets.hidingAssignments(in: text) != text)
-        let isError = namesData && !member.hasData || hidesSetting || hidesPassword
+            && Secrets.hidingAssignments(in: text) != text
+        let isError = namesData && !member.hasData || hidesPassword
         findings.tolerating(if: !isError) {
             findings.error(
                 setting.name, "\(extras): \(setting.shown(text).debugDescription)\(consequence)",
                 suggesting: repair.needsValue ? nil : setting.shown(repair.text),
                 corrections: (repair.needsValue ? ["write the value itself"] : [])
-                    + repair.swallowed.map {
-                        settings.line(
-                            $0.setting.name, $0.setting.shown($0.text), like: setting.name)
+                    + repair.swallowed.compactMap { name, text in
+                        Setting.named(name).map {
+                            settings.line(name, $0.shown(text), like: setting.name)
+                        }
                     })
         }
     }

@@ -164,7 +164,24 @@ struct TLSRules {
                 "selfSignedCertValidity is invalid,it should be greater than 0", suggesting: "1")
         } else {
             tls.isGenerated = true
+            checkVerification(&tls, setting, side)
         }
+    }
+
+    /// Beside a generated certificate, etcd verifies no certificates. Those of peers are generated,
+    /// too, so no CA could verify them. Clients may have certificates from the trusted CA.
+    private func checkVerification(_ tls: inout TLSSettings, _ setting: String, _ side: String) {
+        guard tls.clientCertAuth || !tls.trustedCAFile.isEmpty else { return }
+        if side == "client", !tls.trustedCAFile.isEmpty {
+            return findings.warning(
+                setting, "clients need certificates; etcd ignores the CA file beside --auto-tls")
+        }
+        findings.warning(
+            setting,
+            "\(side)s need no certificates with --\(setting), as in etcd; to require them, give this "
+                + "member a certificate from a CA")
+        (tls.clientCertAuth, tls.trustedCAFile, tls.crlFile) = (false, "", "")
+        (tls.allowedCommonNames, tls.allowedHostNames) = ([], [])
     }
 
     private func checkNames(_ tls: TLSSettings, _ setting: String) {

@@ -63,23 +63,25 @@ struct UnreadRules {
     }
 
     /// Returns what would happen without the setting; `nil` if nothing that matters.
-    func risk(without unread: UnreadSetting) -> String? {
+    private func risk(without unread: UnreadSetting) -> String? {
         if unread.name == "root-password", sources.rootPassword == nil, !unread.text.isEmpty {
             return "start without authentication"
         }
         guard let value = value(of: unread) else { return nil }
-        if !member.hasData, changesData(unread.name, value.text) { return "start on other data" }
+        if !member.hasData, changesData(unread, value.text) { return "start on other data" }
         return protects(unread, value) ? "start without this protection" : nil
     }
 
     /// Returns the value that the setting would have if it were read; `nil` if it would stay.
     private func value(of unread: UnreadSetting) -> SettingValue? {
         guard let setting = Setting.named(unread.name) else { return nil }
+        let origin = settings.origin(setting.name)
         // A flag overrides all else, but our image adds one for the listeners.
         let isOverridden =
-            settings.origin(setting.name) == .flag
-            && !(unread.isAddressed && setting.name.hasPrefix("listen-"))
-        if isOverridden || unread.yieldsToOthers && settings.hasText(setting.name) { return nil }
+            origin == .flag && !(unread.isAddressed && setting.name.hasPrefix("listen-"))
+        if isOverridden || origin.isYAML && unread.yieldsToYAML && settings.hasText(setting.name) {
+            return nil
+        }
         let text = ValueRepair(unread.text, of: setting).text.trimmingBlanks
         let value =
             (setting.kind == .bool ? YAMLFile.bool(text) : nil).map(SettingValue.flag)
@@ -87,42 +89,51 @@ struct UnreadRules {
         return text.isEmpty || value == settings.value(setting.name) ? nil : value
     }
 
-    private func changesData(_ name: String, _ text: String) -> Bool {
-        switch name {
-        case "data-dir": text.split(separator: "/") != member.dataDirectory.split(separator: "/")
+    private func changesData(_ unread: UnreadSetting, _ text: String) -> Bool {
+        switch unread.name {
+        case "data-dir": Self.parts(of: text) != Self.parts(of: member.dataDirectory)
         case "name": !meant.hasText("data-dir") && member.isInitialized(in: "\(text).etcd")
         // By default, too, the member is a cluster of its own.
         case "initial-cluster":
-            settings.hasText(name)
-                || text.split(separator: ",").contains { !$0.hasPrefix(member.name + "=") }
+            settings.hasText(unread.name) || unread.advice != nil
+                || Set(text.split(separator: ",").map { $0.prefix { $0 != "=" } }).count > 1
         case "initial-cluster-state": text != "new"
         case "discovery", "discovery-endpoints", "discovery-srv", "join", "replace", "wal-dir": true
         default: false
         }
     }
 
+    private static func parts(of path: String) -> [Substring] {
+        (path.hasPrefix("/") ? ["/"] : []) + path.split(separator: "/").filter { $0 != "." }
+    }
+
     private func protects(_ unread: UnreadSetting, _ value: SettingValue) -> Bool {
         let name = unread.name
         let side = name.hasPrefix("peer-") ? "peer-" : ""
         func listens(_ kinds: String...) -> Bool {
-            unread.isAddressed
-                || kinds.flatMap { meant.urls("listen-\($0)-urls") }.contains(
-                    where: \.scheme.isSecure)
+            kinds.flatMap { meant.urls("listen-\($0)-urls") }.contains(
+                where: \.scheme.isSecure)
         }
         let (clients, peers) = (listens("client", "client-http", "metrics"), listens("peer"))
-        let hasTLS = side.isEmpty ? clients : peers
+        let hasTLS = unread.isAddressed || (side.isEmpty ? clients : peers)
         // With another certificate or list, the member is no less protected.
         let isMissing = !settings.hasText(name)
+        // Beside a generated certificate, etcd verifies none.
+        let verifies =
+            hasTLS && (!meant.flag(side + "auto-tls") || meant.hasText(side + "cert-file"))
         switch name.dropFirst(side.count) {
-        case "cert-file", "key-file", "crl-file", "client-crl-file", "cert-allowed-cn",
-            "cert-allowed-hostname", "client-cert-allowed-cn", "client-cert-allowed-hostname":
-            return hasTLS && isMissing
-        case "trusted-ca-file": return hasTLS && isMissing && !settings.hasText(side + "ca-file")
+        case "cert-file", "key-file":
+            let hasCA = meant.hasText(side + "trusted-ca-file")
+            return hasTLS && isMissing && (hasCA || !settings.flag(side + "auto-tls"))
+        case "crl-file", "client-crl-file", "cert-allowed-cn", "cert-allowed-hostname",
+            "client-cert-allowed-cn", "client-cert-allowed-hostname":
+            return verifies && isMissing
+        case "trusted-ca-file": return verifies && isMissing && !settings.hasText(side + "ca-file")
         case "auto-tls":
             return hasTLS && value == .flag(true) && !settings.hasText(side + "cert-file")
         // A CA file requires certificates by itself.
         case "client-cert-auth":
-            return hasTLS && value == .flag(true) && !settings.hasText(side + "trusted-ca-file")
+            return verifies && value == .flag(true) && !settings.hasText(side + "trusted-ca-file")
         case "cipher-suites": return (clients || peers) && isMissing
         case "tls-min-version": return (clients || peers) && value.text == "TLS1.3"
         case "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls",
