@@ -101,7 +101,8 @@ struct UnreadSettingTests {
             "data-dir: /d\nbackup: {data-dir: /b}", "grafana: {join: 'http://a:1'}",
             "initial-cluster: default=http://localhost:2380\nregistry: http://a:1",
             "backup_recipients: age1",
-            "listen-peer-urls: https://127.0.0.1:1\npeer-transport-security: {auto-tls: true, peer-client-cert-auth: true}",
+            "listen-peer-urls: https://127.0.0.1:1\n"
+                + "peer-transport-security: {auto-tls: true, peer-client-cert-auth: true}",
             "prometheus: {data-dir: /p}", "audit: {log: true}",
             "backup: {url: /b}",
         ])

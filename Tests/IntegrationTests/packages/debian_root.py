@@ -92,8 +92,8 @@ class DebianRoot:
     # Running commands
 
     def boot(self, network=None, hostname="machine", until=None):
-        """Starts systemd, and returns whether it came up, or has started the unit `until`. It gets a new network, unless
-        the path of one is given."""
+        """Starts systemd, and returns whether it came up, or has started the unit `until`. It gets a new network,
+        unless the path of one is given."""
         if shutil.which("systemd-nspawn") is None or os.environ.get("ETCD_SWIFT_NO_NSPAWN"):
             return self.use_as_chroot()
         self.log = open(self.directory / "boot.log", "wb")
@@ -110,7 +110,8 @@ class DebianRoot:
                 f"/proc/{self.nspawn.pid}/task/{self.nspawn.pid}/children").read_text().split()
             self.leader = int(children[0]) if children else None
             if self.leader is not None:
-                state = self.run("systemctl", *(["is-active", until] if until else ["is-system-running"])).stdout.strip()
+                question = ["is-active", until] if until else ["is-system-running"]
+                state = self.run("systemctl", *question).stdout.strip()
                 if state in ("running", "degraded", "active"):
                     return True
             time.sleep(0.3)

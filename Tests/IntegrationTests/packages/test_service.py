@@ -57,7 +57,8 @@ def test_boot_without_a_quorum(root):
 
 @pytest.mark.parametrize("preparation, settings", [
     ("", 'ETCD_DATA_DIR="/var/lib/etcd/default.etcd"'),
-    ("mkdir -p /var/lib/etcd/lost+found /var/lib/etcd/a", "ETCD_DATA_DIR=/var/lib/etcd/a\nETCD_WAL_DIR=/var/lib/etcd/w"),
+    ("mkdir -p /var/lib/etcd/lost+found /var/lib/etcd/a",
+     "ETCD_DATA_DIR=/var/lib/etcd/a\nETCD_WAL_DIR=/var/lib/etcd/w"),
     ("mkdir /var/lib/etcd; touch /var/lib/etcd/ca.pem", "ETCD_DATA_DIR=/var/lib/etcd/a/b/"),
     ("echo 'data-dir: /var/lib/etcd' >/etc/etcd.yml", "ETCD_CONFIG_FILE=/etc/etcd.yml"),
     ("cd /usr/lib/systemd/system/etcd-swift.service.d; echo 'echo systemd 219' >/usr/local/bin/systemctl; "
@@ -82,7 +83,8 @@ def test_directory_that_is_not_ours(root):
     """It stays as it is: without our settings, with data, with another owner, and without its volume."""
     root.run("sh", "-ec", "systemctl start etcd-swift; systemctl stop etcd-swift; test ! -e /var/lib/etcd", check=True)
     root.file(CONF).write_text("ETCD_DATA_DIR=/var/lib/etcd/../other\n")
-    root.run("sh", "-ec", "! systemctl start etcd-swift; systemctl stop etcd-swift; test ! -e /var/lib/other", check=True)
+    root.run("sh", "-ec", "! systemctl start etcd-swift; systemctl stop etcd-swift; test ! -e /var/lib/other",
+             check=True)
     root.file(CONF).write_text("ETCD_DATA_DIR=/var/lib/etcd/a\n")
     for preparation in ("mkdir -p etcd/a/member/wal; touch etcd/a/member/wal/0.wal; chmod 700 etcd/a",
                         "install -d -o nobody etcd",

@@ -79,7 +79,8 @@ def test_from_standard_input(member: Member, data: bytes, password: str) -> None
 
 
 @pytest.mark.parametrize("words, data, cause", [
-    (("user", "add", "root", "--interactive=false"), b"\n", "empty password"), (ADD, b"one\ntwo\n", "more than one line"), (ADD, b"\xe4\n", "not UTF-8"),
+    (("user", "add", "root", "--interactive=false"), b"\n", "empty password"),
+    (ADD, b"one\ntwo\n", "more than one line"), (ADD, b"\xe4\n", "not UTF-8"),
     (ADD, b"\xef\xbb\xbfa\n", "byte order mark"), (("user", "add", "new"), b"\n\n", "--no-password"),
     (("user", "add", "new", "--new-user-password="), b"a\na\n", "--no-password"),
     (("user", "add", b"new:\xe4"), b"", "not UTF-8"),

@@ -30,7 +30,8 @@ FOREIGN_VARIABLES = {
     "ETCD_SERVICE_PORT": "2379", "ETCD_CLIENT_CERT": "/c.pem", "ETCD_WAL_DISK": "/dev/sdc", "ETCD_CAFILE": "/ca.pem",
     "ETCD_SNAPSHOT_ARGS": "--data-dir /restored", "ETCD_ROOT_USER": "root", "ETCD_PEER_CERT_DIR": "/pki"}
 FOREIGN_KEYS = {"registry": "http://127.0.0.1:1", "data-disk": "/dev/sdb", "ca-cert-file": "/ca.pem",
-                "apiVersion": "v1", "exporter": {"data-dir": "/e", "trusted-ca-file": "/c"}, "cluster-state": "existing"}
+                "apiVersion": "v1", "exporter": {"data-dir": "/e", "trusted-ca-file": "/c"},
+                "cluster-state": "existing"}
 
 
 @pytest.fixture(scope="module")
@@ -187,7 +188,8 @@ def test_files_from_guides(files, tmp_path):
     ca, pairs = files
     case = Case(ca, *pairs, (0, 2))
     case.is_yaml, case.keys = True, {MAPS["peer-"]: {"peer-client-cert-auth": True}}
-    case.variables = {name: FOREIGN_VARIABLES[name] for name in ("ETCD_CONF_FILE", "ETCD_DATA_DISK", "ETCD_CA_CERT_FILE")}
+    case.variables = {name: FOREIGN_VARIABLES[name]
+                      for name in ("ETCD_CONF_FILE", "ETCD_DATA_DISK", "ETCD_CA_CERT_FILE")}
     observed, log = case.observe(harness.OURS, tmp_path)
     assert observed and [observed[0]["peer", ssl.TLSVersion.TLSv1_3, each] for each in (None, pairs[1])] == [
         False, True], log

@@ -403,7 +403,8 @@ def test_generated_certificates(closing, etcd):
     closing(cluster)
     cluster.members = [
         SecureMember(f"infra{number}", program, client_flags=["--auto-tls", "--client-cert-auth"],
-                     peer_flags=["--peer-auto-tls", "--peer-client-cert-auth"]) for number, program in enumerate(programs)]
+                     peer_flags=["--peer-auto-tls", "--peer-client-cert-auth"])
+        for number, program in enumerate(programs)]
     for member in cluster.members:
         member.initial_cluster = ",".join(f"{m.name}={m.peer}" for m in cluster.members)
         member.start()
@@ -499,7 +500,8 @@ def test_promotion_at_a_follower(world, closing):
         member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in members[:2 + (member is learner)])
     for member in [each.start() for each in members[:2]]:
         member.wait_ready()
-    number = int(members[0].gateway("cluster/member/add", peerURLs=[learner.peer], isLearner=True).json()["member"]["ID"])
+    added = members[0].gateway("cluster/member/add", peerURLs=[learner.peer], isLearner=True)
+    number = int(added.json()["member"]["ID"])
     learner.state = "existing"
     learner.start().wait_ready()
     enable_auth(members[0])

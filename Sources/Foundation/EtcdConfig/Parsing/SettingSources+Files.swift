@@ -146,7 +146,7 @@ extension SettingSources {
         }
     }
 
-    /// Notes the members that have slipped from an unfinished `initial-cluster` onto the next lines.
+    /// Notes the members that have slipped from an unfinished `initial-cluster` onto later lines.
     private mutating func checkMembers(
         _ path: String, _ lines: [(key: String, text: String, line: Int)]
     ) {

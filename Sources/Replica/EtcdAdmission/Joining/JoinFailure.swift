@@ -86,8 +86,8 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
         (
             loginErrors,
             "authentication is enabled in the cluster. Set --join-user and --join-password-file "
-                + "for a user with the role root. ETCD_ROOT_PASSWORD replaces them only while it is "
-                + "the password of root"
+                + "for a user with the role root. ETCD_ROOT_PASSWORD replaces them only while "
+                + "it is the password of root"
         ),
         (
             quorumErrors,

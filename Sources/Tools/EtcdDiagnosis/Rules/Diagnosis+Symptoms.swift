@@ -109,9 +109,9 @@ extension Diagnosis {
                 "a future repair may need credentials, which are missing on "
                     + members.map(\.title).joined(separator: ", "),
                 evidence:
-                    "\(name) is 1: authentication is enabled, and the member has neither --join-user nor "
-                    + "the current password of root, or the certificate does not permit client "
-                    + "authentication",
+                    "\(name) is 1: authentication is enabled, and the member has neither "
+                    + "--join-user nor the current password of root, or the certificate does not "
+                    + "permit client authentication",
                 step: "give these members the credentials of a user with the role root; see "
                     + "troubleshooting.md#no-login",
                 next: .client("user list"))

@@ -178,10 +178,13 @@ struct TLSRules {
         }
         findings.warning(
             setting,
-            "\(side)s need no certificates with --\(setting), as in etcd; to require them, give this "
-                + "member a certificate from a CA")
-        (tls.clientCertAuth, tls.trustedCAFile, tls.crlFile) = (false, "", "")
-        (tls.allowedCommonNames, tls.allowedHostNames) = ([], [])
+            "\(side)s need no certificates with --\(setting), as in etcd; to require them, give "
+                + "this member a certificate from a CA")
+        tls.clientCertAuth = false
+        tls.trustedCAFile = ""
+        tls.crlFile = ""
+        tls.allowedCommonNames = []
+        tls.allowedHostNames = []
     }
 
     private func checkNames(_ tls: TLSSettings, _ setting: String) {
