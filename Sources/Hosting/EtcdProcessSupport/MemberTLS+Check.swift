@@ -45,8 +45,14 @@ extension MemberTLS {
             let rejection = rejections.first(where: \.isCertain) ?? rejections.first,
             let severity = severity(rejection)
         else { return nil }
+        // `migrate` looks for the words about a second member.
+        let who =
+            !options.dials
+            ? "clients may"
+            : severity == .error
+                ? "peers will" : rejection.isCertain ? "a second member would" : "peers may"
         let message =
-            "\(options.dials ? "peer" : "client")s \(severity == .error ? "will" : "may") reject "
+            "\(who) reject "
             + "\(rejection.path): \(rejection.reason); see tls.md#if-a-certificate-is-rejected"
         return ConfigProblem(severity, setting: setting, message)
     }

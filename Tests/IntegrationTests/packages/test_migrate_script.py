@@ -382,6 +382,11 @@ def test_peer_certificates_without_names(kubeasz_machines):
     refused = second.attempt(f"{ENVIRONMENT}\nexport {only(second)}\n{BLOCKS['take-over']}")
     assert_fails(refused, "rejects the configuration")
     assert "peers will reject /root/peer-infra1.crt" in refused.stdout
+    # The settings of a cluster's first member do not name the later ones.
+    second.shell(f"sed -i -E 's#(--initial-cluster=)[^ ]*#\\1infra1=https://infra1:2380#' {UNIT}\n"
+                 "systemctl daemon-reload")
+    refused = second.attempt(f"{ENVIRONMENT}\nexport {only(second)}\n{BLOCKS['take-over']}")
+    assert_fails(refused, "the other members would reject its certificate")
     for _ in range(2):
         assert_fails(first.attempt(f"{ENVIRONMENT}\nexport {only(first)}\n{BLOCKS['take-over']}"), "cannot connect")
     assert_fails(first.attempt(f"{ENVIRONMENT}\nexport {only(first)}\n{BLOCKS['migration-finish']}"), "cannot connect")

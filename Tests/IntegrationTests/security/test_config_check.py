@@ -34,6 +34,7 @@ def test_certificates(tmp_path):
         (peer(nameless), 1, "legacy Common Name"),
         (peer(ca.leaf("server", san=BOTH["san"], usage="serverAuth")), 1, "incompatible key usage"),
         (peer(ca.leaf("expired", **BOTH, dates=("20200101000000Z", "20200102000000Z"))), 1, "expired"),
+        ([*peer(weak), "--initial-cluster=default=https://127.0.0.1:2380"], 0, "a second member would reject"),
         (peer(foreign), 0, "peers may reject"),
         (peer(ca.leaf("elsewhere", san="IP:127.0.0.2", usage="")), 0, "peers may reject"),
         (client(weak), 0, "clients may reject"),
@@ -43,6 +44,7 @@ def test_certificates(tmp_path):
             harness.OURS, "config", "check", f"--data-dir={tmp_path}/data", "--peer-cert-allowed-cn=good",
             "--listen-client-urls=https://127.0.0.1:2379", "--advertise-client-urls=https://127.0.0.1:2379",
             "--listen-peer-urls=https://127.0.0.1:2380", "--initial-advertise-peer-urls=https://127.0.0.1:2380",
+            "--initial-cluster=default=https://127.0.0.1:2380,b=https://127.0.0.1:12380",
             f"--trusted-ca-file={ca.cert}", f"--peer-trusted-ca-file={ca.cert}", *client(good), *peer(good), *flags])
         assert result.returncode == code and text in result.stdout, (flags, result)
 

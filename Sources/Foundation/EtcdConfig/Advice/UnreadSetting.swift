@@ -42,7 +42,10 @@ extension UnreadSetting {
         let path = key.split(separator: ".").map(letters)
         guard let leaf = path.last, let map = path.dropLast().last else {
             // Scripts have variables of their own, such as `DATA_DIR`.
-            let isGeneral = key.wholeMatch(of: #/(?!ETCD|INITIAL)[A-Z]+(_[A-Z]+)?/#) != nil
+            let isGeneral =
+                key.split(separator: "_").count < 3
+                && key.allSatisfy { $0.isUppercase || $0 == "_" }
+                && !key.hasPrefix("ETCD") && !key.hasPrefix("INITIAL")
             return isGeneral ? nil : spellings[letters(key)]
         }
         let side = ["peer", "client"].first(where: map.hasPrefix)
@@ -54,10 +57,16 @@ extension UnreadSetting {
     /// Returns the setting from which an unknown name differs in one letter. That is only a hint.
     static func name(like key: String) -> String? {
         let given = letters(key)
+        if editDistance(String(given.prefix(4)), "etcd") == 1,
+            let name = spellings[String(given.dropFirst(4))]
+        {
+            return name
+        }
         let near = spellings.filter { known, _ in
-            [known, "etcd" + known].contains {
-                abs($0.count - given.count) < 2 && editDistance($0, given) == 1
-            }
+            // One mistake leaves the first or the last letter as it is.
+            abs(known.utf8.count - given.utf8.count) < 2
+                && (known.utf8.first == given.utf8.first || known.utf8.last == given.utf8.last)
+                && editDistance(known, given) == 1
         }
         return near.values.min()
     }

@@ -159,7 +159,10 @@ struct SettingSources {
                     isAddressed: key.hasPrefix("ETCD_CFG_")))
         }
         // The units of other packages put such a variable on the command line.
-        if key.wholeMatch(of: #/(ETCD|DAEMON)(_EXTRA)?_(ARGS|FLAGS|OPTIONS|OPTS)/#) != nil {
+        let words = key.split(separator: "_").filter { $0 != "EXTRA" }
+        if words.count == 2, ["ETCD", "DAEMON"].contains(words[0]),
+            ["ARGS", "FLAGS", "OPTIONS", "OPTS"].contains(words[1])
+        {
             noteSettings(in: text, "\(cause), and has flags in its value")
         }
     }
