@@ -420,6 +420,9 @@ struct ServiceFileTests {
         expectRefusal(start(text, passed: ["ETCD_DATA_DIR": "/unit"]), "on other data")
     }
 
+    @Test("bytes that are not UTF-8 make systemd drop all settings, also in another variable")
+    func wholeFile() { expectRefusal(start("OTHER=\u{FFFD}\nETCD_MAX_WALS=7"), "not UTF-8") }
+
     @Test("a line that this systemd has passed on is accepted, and messages name it")
     func passed() {
         let text = "# C:\\\nETCD_MAX_WALS=7\nAWS_CONFIG_FILE=/a"

@@ -1,6 +1,7 @@
 """An isolated Debian system. debootstrap creates it once in a temporary directory, and each test puts an overlay on it.
 It boots with systemd-nspawn where that works. It has its own network, so that well-known ports are free."""
 
+import contextlib
 import os
 import pathlib
 import shutil
@@ -67,6 +68,17 @@ def fill_cache():
         ready.write_text(INCLUDED)
 
 
+def own_group(name):
+    """Creates a cgroup below that of this process. Returns its directory, or None if that is not possible."""
+    own = pathlib.Path("/proc/self/cgroup").read_text().partition("0::/")[2].partition("\n")[0]
+    for top in ("/sys/fs/cgroup/unified", "/sys/fs/cgroup"):
+        if pathlib.Path(top, own, "cgroup.controllers").exists():
+            with contextlib.suppress(OSError):
+                pathlib.Path(top, own, name).mkdir(exist_ok=True)
+                return pathlib.Path(top, own, name)
+    return None
+
+
 class DebianRoot:
     def __init__(self, directory):
         self.directory = directory
@@ -98,8 +110,11 @@ class DebianRoot:
             return self.use_as_chroot()
         self.log = open(self.directory / "boot.log", "wb")
         place = f"--network-namespace-path={network}" if network else "--private-network"
+        # In a shared cgroup, the systemd of one machine would delete the groups of the others' services.
+        self.group = own_group(self.directory.name)
+        enter = ["sh", "-c", 'echo $$ >"$0/cgroup.procs"; exec "$@"', str(self.group)] if self.group else []
         self.nspawn = subprocess.Popen(
-            ["systemd-nspawn", "-q", "-D", str(self.path), "--boot", place, "--register=no",
+            [*enter, "systemd-nspawn", "-q", "-D", str(self.path), "--boot", place, "--register=no",
              "--keep-unit", "--console=pipe", f"--hostname={hostname}",
              "-M", f"etcd-it-{hostname}-{os.getpid()}"],
             stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log,
@@ -147,6 +162,9 @@ class DebianRoot:
             self.nspawn.kill()
         self.nspawn.wait(30)
         self.log.close()
+        for folder, _, _ in os.walk(self.group, topdown=False) if self.group else []:
+            with contextlib.suppress(OSError):
+                os.rmdir(folder)
         self.nspawn = self.leader = None
 
     def close(self):

@@ -116,7 +116,7 @@ class Machine:
         return debian_root.SystemdUnit(self.root, "etcd-swift").pid()
 
     def start_after_all_have_stopped(self):
-        """The machines share their cgroups, and only the last one to stop knows that it has deleted the service's."""
+        """If the machines share a cgroup, only the last one to stop knows that it has deleted the service's."""
         self.do("restore-start-all", first=self.adapted("mkdir -p /sys/fs/cgroup/system.slice/etcd-swift.service"))
 
     def pull_the_plug(self):

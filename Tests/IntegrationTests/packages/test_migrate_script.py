@@ -384,7 +384,7 @@ def test_peer_certificates_without_names(kubeasz_machines):
     assert "peers will reject /root/peer-infra1.crt" in refused.stdout
     # The settings of a cluster's first member do not name the later ones.
     second.shell(f"sed -i -E 's#(--initial-cluster=)[^ ]*#\\1infra1=https://infra1:2380#' {UNIT}\n"
-                 "systemctl daemon-reload")
+                 "systemctl daemon-reload; systemctl restart etcd")
     refused = second.attempt(f"{ENVIRONMENT}\nexport {only(second)}\n{BLOCKS['take-over']}")
     assert_fails(refused, "the other members would reject its certificate")
     for _ in range(2):

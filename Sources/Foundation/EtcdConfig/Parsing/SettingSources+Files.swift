@@ -110,7 +110,11 @@ extension SettingSources {
             let own = entry.isConfigFile ? "config-file" : "root-password"
             let name = setting?.name ?? own
             let cause: String
-            if entry.isOfUnit {
+            // systemd drops the whole file for such a line, whatever its key is.
+            if (entry.key + entry.value).unicodeScalars.contains("\u{FFFD}") {
+                problem(setting?.name ?? entry.variable, "\(place): \(Self.notUTF8)")
+                return true
+            } else if entry.isOfUnit {
                 cause = "\(place) belongs into a unit or a drop-in of systemd"
                 let lines = String(file: bytes).split(whereSeparator: \.isNewline)
                 for line in lines where line.trimmingBlanks.hasPrefix(entry.key) {
@@ -123,9 +127,6 @@ extension SettingSources {
                 return true
             } else if hasVariables, entry.key != entry.variable, !entry.value.isEmpty {
                 cause = "\(place) is not the name of an ETCD_ variable, and is ignored"
-            } else if entry.value.unicodeScalars.contains("\u{FFFD}") {
-                problem(name, "\(place): \(Self.notUTF8)")
-                return true
             } else if let doubt = entry.doubt, setting?.hasPassword ?? entry.isRootPassword {
                 problem(name, "\(place) \(doubt)")
                 return true
