@@ -193,7 +193,8 @@ def test_files_from_guides(files, tmp_path):
     observed, log = case.observe(harness.OURS, tmp_path)
     assert observed and [observed[0]["peer", ssl.TLSVersion.TLSv1_3, each] for each in (None, pairs[1])] == [
         False, True], log
-    for warning in ("a second member would reject", "belongs to peer-transport-security.client-cert-auth", *case.variables):
+    for warning in ("a second member would reject", "belongs to peer-transport-security.client-cert-auth",
+                    *case.variables):
         assert warning in log
     assert "did you mean" not in log
 
