@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 import debian_mirror
+import debian_root
 import harness
 
 PACKAGE = harness.ROOT / "scripts/package.sh"
@@ -47,6 +48,17 @@ def build(kind, tmp_path_factory):
             "PACKAGE_FAST": "1"})
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout.split()[-1]
+
+
+def booted(closing):
+    """Returns a new Debian system that runs systemd, or skips the test."""
+    try:
+        root = closing(debian_root.make())
+    except debian_root.NotPossible as reason:
+        pytest.skip(str(reason))
+    if not root.boot():
+        pytest.skip("systemd does not boot in systemd-nspawn here")
+    return root
 
 
 def make_newer(deb, directory, version=NEWER):

@@ -14,7 +14,7 @@ import pytest
 
 import debian_root
 import harness
-from package_tools import CONF, DATA, LAYOUTS, build, checksum, make_newer
+from package_tools import CONF, DATA, LAYOUTS, booted, build, checksum, make_newer
 from recovery import assert_recovered
 from remote import Remote
 
@@ -309,12 +309,7 @@ LINES = [
 @pytest.mark.parametrize("cases", [25, 400])
 @pytest.mark.long_except("25")
 def test_service_runs_with_what_was_checked(closing, deb, cases):
-    try:
-        root = closing(debian_root.make())
-    except debian_root.NotPossible as reason:
-        pytest.skip(str(reason))
-    if not root.boot():
-        pytest.skip("systemd does not boot in systemd-nspawn here")
+    root = booted(closing)
     install(root, deb)
 
     def check(content):

@@ -5,9 +5,8 @@ import shutil
 
 import pytest
 
-import debian_root
 import harness
-from package_tools import CONF, build
+from package_tools import CONF, booted, build
 
 pytestmark = [pytest.mark.long,
               pytest.mark.skipif(harness.TESTING_REFERENCE, reason="packages are made of our program only")]
@@ -17,12 +16,7 @@ pytestmark = [pytest.mark.long,
 def root(closing, tmp_path_factory):
     """A booted system that has our package, and has never had etcd."""
     deb = build("deb", tmp_path_factory)
-    try:
-        root = closing(debian_root.make())
-    except debian_root.NotPossible as reason:
-        pytest.skip(str(reason))
-    if not root.boot():
-        pytest.skip("systemd does not boot in systemd-nspawn here")
+    root = booted(closing)
     shutil.copy(deb, root.file("/root/package.deb"))
     root.run("sh", "-ec", "dpkg -P etcd-server; dpkg -i /root/package.deb; test ! -e /var/lib/etcd", check=True)
     return root
