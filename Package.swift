@@ -329,7 +329,8 @@ folder(
         module(
             "EtcdDiagnosis",
             [
-                "CommandLineParser", "EtcdBackend", "EtcdClient", "EtcdConfig", "EtcdDataDirectory",
+                "CommandLineParser", "EtcdAdmissionIO", "EtcdBackend", "EtcdClient", "EtcdConfig",
+                "EtcdDataDirectory",
                 "EtcdHTTPClient", "EtcdMVCC", "EtcdMembership", "EtcdNet", "EtcdProto",
                 "EtcdReplica",
                 "EtcdStateMachine", "EtcdTLS", "EtcdToolSupport", "EtcdTools", "EtcdWAL", "JSON",
@@ -340,7 +341,8 @@ folder(
             [
                 "CommandLineParser", "EtcdClient", "EtcdConfig", "EtcdDataDirectory",
                 "EtcdDiagnosis", "EtcdHTTPClient", "EtcdNet", "EtcdProto", "EtcdTLS",
-                "EtcdToolSupport", "EtcdTools", "PEM", "RuntimeCore", "RuntimePosix",
+                "EtcdToolSupport", "EtcdTools", "JSON", "PEM", "RuntimeCore", "RuntimePosix",
+                .product(name: "_CryptoExtras", package: "swift-crypto"),
             ] + nio + tls, isSmall: true),
         module(
             "EtcdHelmHook",
@@ -605,7 +607,8 @@ folder(
         tests(
             "EtcdProcessSupportTests",
             [
-                "EtcdHTTPServer", "EtcdLogging", "EtcdNet", "EtcdProcessSupport", "RuntimeCore",
+                "EtcdHTTPServer", "EtcdLogging", "EtcdNet", "EtcdProcessSupport", "EtcdTLS",
+                "RuntimeCore",
                 "RuntimePosix", "Systemd", logging,
             ]),
         tests(
@@ -631,7 +634,8 @@ folder(
         tests(
             "EtcdSetupTests",
             [
-                "EtcdConfig", "EtcdProto", "EtcdSetup", "EtcdToolSupport", "RuntimeCore",
+                "EtcdClient", "EtcdConfig", "EtcdNet", "EtcdProto",
+                "EtcdSetup", "EtcdTLS", "EtcdToolSupport", "RuntimeCore",
                 "RuntimePosix",
             ] + tls),
         tests(

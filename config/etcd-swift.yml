@@ -253,6 +253,9 @@ auth-token: simple
 # Seconds for which a simple token is valid after its last use.
 auth-token-ttl: 300
 
+# Enable authentication before serving clients, and refuse certificates that have no user.
+require-auth: false
+
 # bcrypt cost for hashing passwords of the v3 API, from 4 to 31. Each step doubles the time.
 bcrypt-cost: 10
 

@@ -86,6 +86,10 @@ if [ "$1" -eq 0 ]; then
 fi
 
 %postun
+if [ "$1" -eq 0 ] && [ -n "$(ls -A /etc/etcd-swift 2>/dev/null)" ]; then
+    echo "Keeping /etc/etcd-swift, whose keys and passwords may be root in the cluster."
+    echo "Delete them with: rm -r /etc/etcd-swift"
+fi
 if [ -d /run/systemd/system ]; then
     systemctl --system daemon-reload >/dev/null 2>&1 || :
     # After an upgrade. Not waited for: a member is ready only with a majority of the cluster.

@@ -60,6 +60,7 @@ package struct MemberTLS: Sendable {
             ? try MemberTLS(config, directory: directory, creates: true, logger: logger) : self
         Self.logSettings("peer", tls.settings.peer, logger)
         Self.logSettings("client", tls.settings.client, logger)
+        if let warning = tls.missingSetting { logger.warning("\(warning)") }
         if let client = tls.client { tls.watch.add(client, side: "client") }
         tls.watch.add(tls.peer, side: "peer")
         return tls
@@ -153,11 +154,21 @@ package struct MemberTLS: Sendable {
         return options
     }
 
-    /// The user in the member's certificate, if `setup` has made that certificate.
-    package var setupUser: String? {
+    /// The user in the member's certificate, if its name is one of those reserved for members.
+    package var memberUser: String? {
         guard config.clientTLS.clientCertAuth else { return nil }
         let own = client?.certificates().first { $0.file == config.clientTLS.certFile }
         return own.flatMap { $0.name.hasPrefix(SetupUser.memberPrefix) ? $0.name : nil }
+    }
+
+    /// `--require-auth`. A member from `setup` that lacks the setting must not lose its protection.
+    package var requiresAuth: Bool { config.requiresAuth ?? (memberUser != nil) }
+
+    /// The warning for such a member.
+    package var missingSetting: String? {
+        guard config.requiresAuth == nil, memberUser != nil else { return nil }
+        return "this member requires authentication only as long as its certificate is from setup; "
+            + "run setup settings and install the new file, or set ETCD_REQUIRE_AUTH=true"
     }
 
     /// Reloads all files.
@@ -193,6 +204,7 @@ package struct MemberTLS: Sendable {
         guard let context, schemes.contains(where: \.isSecure) else { return nil }
         let rejections = watch.rejections
         var tls = ListenerTLS(context: context) { rejections.note($0, side: side) }
+        if context === client { tls.accepted = { [watch] in watch.noteUse(of: $0) } }
         tls.acceptsPlainText = !schemes.allSatisfy(\.isSecure)
         return tls
     }

@@ -10,10 +10,15 @@ package final class TLSWatch: Sendable {
     private static let daySeconds: Int = 86_400
     private static let noticeSeconds: Int = 30 * daySeconds
     private static let checkInterval: Duration = .seconds(60)
+    /// How many certificates of clients are reported, beginning with the first to expire.
+    private static let clientsMax: Int = 10
+    /// Longer revocation lists are not reported.
+    private static let revocationsMax: Int = 1_000
 
     package let rejections: TLSRejectionLog
     private let logger: Logger
     private let contexts = Locked<[(side: String, context: TLSContext)]>([])
+    private let clients = Locked(ClientCertificates())
     /// The certificates that the log has named, with the whole days that they had left.
     private let warned = Locked<[LoadedCertificate: Int]>([:])
 
@@ -39,11 +44,31 @@ package final class TLSWatch: Sendable {
         }
     }
 
+    /// Notes that a client has connected. Returns what to call when its connection has closed.
+    func noteUse(of certificate: CertificateSummary) -> @Sendable () -> Void {
+        let now = Self.now
+        let isNew = clients.withLock { $0.open(certificate, now: now) }
+        if isNew, certificate.notAfter - now < Self.noticeSeconds { Task { warn() } }
+        return { [self] in clients.withLock { $0.close(certificate, now: Self.now) } }
+    }
+
+    private static var now: Int { Int(SystemClock().now().wall.unixNanoseconds / 1_000_000_000) }
+
+    /// Returns the certificates that are in use on one side.
+    private func certificates(_ side: String, _ context: TLSContext) -> [LoadedCertificate] {
+        guard side == "client" else { return context.certificates() }
+        let revoked = context.revokedSerials() ?? []
+        let presented = clients.withLock { $0.inUse(now: Self.now) }
+        return context.certificates()
+            + presented.filter { !revoked.contains($0.serial) }.prefix(Self.clientsMax)
+            .map(LoadedCertificate.init(ofClient:))
+    }
+
     /// Logs each certificate that expires soon, or has expired, once a day.
     private func warn() {
-        let now = CivilDate(SystemClock().now().wall).unixSeconds
+        let now = Self.now
         var due: [LoadedCertificate: Int] = [:]
-        for certificate in contexts.withLock({ $0 }).flatMap({ $0.context.certificates() }) {
+        for certificate in contexts.withLock({ $0 }).flatMap(certificates) {
             let left = certificate.notAfter - now
             guard left < Self.noticeSeconds else { continue }
             due[certificate] = left / Self.daySeconds - (left < 0 ? 1 : 0)
@@ -65,14 +90,23 @@ package final class TLSWatch: Sendable {
         var failing: [String: Double] = [:]
         var expiries: [String: Double] = [:]
         var failures: [String: Double] = [:]
+        var revocations: [String: Double] = [:]
+        var revoked: [String: Double] = [:]
         for (side, context) in contexts.withLock({ $0 }) {
             let label = "side=\"\(side)\""
             failing[label] = context.hasInvalidFiles() ? 1 : failing[label] ?? 0
             failures[label] = Double(rejections.count(side: side))
-            for certificate in context.certificates() {
+            if let serials = context.revokedSerials(), serials.count <= Self.revocationsMax {
+                revocations[label] = Double(serials.count)
+                for serial in serials { revoked["serial=\"\(serial)\",\(label)"] = 1 }
+            }
+            for certificate in certificates(side, context) {
+                // The metrics need no credentials, so only the log names a user.
+                let isOwn = certificate.file != LoadedCertificate.clientPlace
+                let name = isOwn ? certificate.name : certificate.serial
                 let labels =
                     "file=\"\(MetricsText.escaped(certificate.file))\","
-                    + "name=\"\(MetricsText.escaped(certificate.name))\","
+                    + "name=\"\(MetricsText.escaped(name))\","
                     + "serial=\"\(certificate.serial)\",\(label)"
                 expiries[labels] = min(expiries[labels] ?? .infinity, Double(certificate.notAfter))
             }
@@ -88,6 +122,13 @@ package final class TLSWatch: Sendable {
             "etcd_swift_tls_certificate_expiry_timestamp_seconds",
             "When each certificate and CA that is in use expires.", type: "gauge", samples(expiries)
         )
+        text.family(
+            "etcd_swift_tls_revocations",
+            "The entries of each revocation list; absent if it is invalid or has more than 1000.",
+            type: "gauge", samples(revocations))
+        text.family(
+            "etcd_swift_tls_revoked", "1 for each of those entries.", type: "gauge",
+            samples(revoked))
         text.family(
             "etcd_swift_tls_handshake_failures_total",
             "The TLS handshakes of incoming connections that have failed.", type: "counter",

@@ -113,14 +113,17 @@ extension StartInputs {
             return problems + [ConfigProblem(.warning, setting: "", message)]
         }
         attempt(.error) { _ = try config.rootPassword?.read() }
+        var missingSetting: String?
         attempt(.error) {
             if let problem = raiseLimits() { throw BootstrapError(description: problem) }
             let silent = Logger(label: "check") { _ in SwiftLogNoOpLogHandler() }
-            _ = try StartInputs(
+            missingSetting = try StartInputs(
                 config, provided: service.map { provided(by: $0, for: config) } ?? [],
-                logger: silent)
+                logger: silent
+            ).tls.missingSetting
         }
         guard problems.isEmpty else { return problems }
+        problems += missingSetting.map { [ConfigProblem(.warning, setting: "", $0)] } ?? []
         problems += [MemberTLS.peerProblem(of: config), MemberTLS.clientProblem(of: config)]
             .compactMap(\.self)
         attempt(.warning) {

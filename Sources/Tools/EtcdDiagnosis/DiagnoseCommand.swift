@@ -4,6 +4,7 @@ package import CommandLineParser
 import EtcdClient
 import EtcdTLS
 import EtcdToolSupport
+import EtcdTools
 import NIOCore
 import Protobuf
 import RuntimeCore
@@ -25,7 +26,8 @@ package enum DiagnoseCommand {
     package static let entry = ToolCommand(
         use: "diagnose [--endpoints URLS | --data-dir DIR] [options]",
         short: "Find problems in a cluster or a data directory, and print the evidence and the "
-            + "next command for each. The exit code is 1 if there is a problem.",
+            + "next command for each. The exit code is 1 if there is a problem. Without "
+            + "--endpoints, connect as the member of this machine.",
         example: """
               # Examine a running cluster
               etcd-swift diagnose --endpoints http://10.0.0.1:2379
@@ -73,9 +75,21 @@ package enum DiagnoseCommand {
             throw ToolError("unsupported output format", exitCode: ToolExit.badFeature)
         }
         let measured: Measurements
+        var shown = given
+        var warning: String?
         if invocation.isGiven("data-dir") || invocation.isGiven("config-file") {
             measured = try await DirectoryMeasurement.run(invocation)
         } else {
+            if !invocation.isGiven("endpoints") {
+                let member = try InstalledMember(invocation)
+                warning = member.warning
+                let before = invocation
+                member.settings.flatMap(LocalAccess.init)?.complete(&invocation)
+                for flag in ClientFlags.all
+                where invocation.isGiven(flag.name) && !before.isGiven(flag.name) {
+                    try? shown.set(flag, invocation.text(flag.name))
+                }
+            }
             let settings = try ClientFlags.settings(invocation)
             do throws(TLSError) {
                 let survey = try ClusterSurvey(
@@ -89,8 +103,9 @@ package enum DiagnoseCommand {
             }
         }
         var report = DiagnosisReport(measured, program: invocation.program)
-        report.connectionFlags = { given.connectionFlags(beside: $0) }
+        report.connectionFlags = { [shown] in shown.connectionFlags(beside: $0) }
         ToolOutput.write(format == "json" ? report.json : report.text)
+        if let warning, !report.passes { ToolOutput.writeError("warning: \(warning.printable)\n") }
         return report.passes ? 0 : ToolExit.failure
     }
 }

@@ -7,6 +7,7 @@ import EtcdHTTPClient
 import EtcdNet
 import EtcdTLS
 import EtcdToolSupport
+import EtcdTools
 import Glibc
 import JSON
 import NIOCore
@@ -23,7 +24,7 @@ package enum HealthcheckCommand {
               etcd-swift healthcheck --endpoints http://10.0.0.1:2379,http://10.0.0.2:2379
 
               # Check the member on this machine, even if the cluster has no quorum
-              etcd-swift healthcheck --serializable --config-file /etc/etcd-swift/etcd-swift.conf
+              etcd-swift healthcheck --serializable
             """,
         flags: [
             .text("endpoints", "Client URLs, comma separated.", placeholder: "URLS"),
@@ -65,9 +66,19 @@ package enum HealthcheckCommand {
     ///   invalid command line.
     package static func run(arguments: [String]) async -> Int32 {
         signal(SIGPIPE, SIG_IGN)
+        var warning: String?
         let outcome = HealthcheckQuery.read(
             arguments: arguments, environment: ProcessEnvironment.variables,
-            readFile: { try PosixFileSystem().readToEnd($0) })
+            readFile: { try PosixFileSystem().readToEnd($0) },
+            installed: {
+                let member = try? InstalledMember(ToolInvocation(program: "healthcheck"))
+                warning = member?.warning
+                // Variables and other files are loaded as for a member, with their errors.
+                guard let settings = member?.settings,
+                    settings.service != nil || settings.file == MemberSettings.packagedFile
+                else { return nil }
+                return settings.config
+            })
         switch outcome {
         case .help(let text):
             FileDescriptors.write(text, to: STDOUT_FILENO)
@@ -76,7 +87,11 @@ package enum HealthcheckCommand {
             FileDescriptors.write(message, to: STDERR_FILENO)
             return exitCode
         case .query(let query):
-            return await check(query)
+            let exitCode = await check(query)
+            if let warning, exitCode != 0 {
+                FileDescriptors.write("healthcheck: \(warning.printable)\n", to: STDERR_FILENO)
+            }
+            return exitCode
         }
     }
 

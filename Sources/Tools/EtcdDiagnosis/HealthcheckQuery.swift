@@ -49,9 +49,10 @@ struct HealthcheckQuery: Sendable, Hashable {
     /// - Parameters:
     ///   - arguments: the arguments after `healthcheck`.
     ///   - readFile: returns the content of the configuration file.
+    ///   - installed: returns the settings of this machine's service.
     static func read(
         arguments: [String], environment: [String: String],
-        readFile: (String) throws -> [UInt8]
+        readFile: (String) throws -> [UInt8], installed: () -> ServerConfig? = { nil }
     ) -> Outcome {
         var query = HealthcheckQuery()
         var rest: [String] = []
@@ -73,6 +74,10 @@ struct HealthcheckQuery: Sendable, Hashable {
             if rest.isEmpty { return query.completed(environment, member: nil) }
         }
         if rest.contains(where: isHelp) { return .help(HelpText.of(HealthcheckCommand.entry)) }
+        if rest.isEmpty, let config = installed() {
+            query.useListener(of: config)
+            return query.completed(environment, member: config)
+        }
         let outcome = ConfigLoader.load(
             arguments: rest, environment: environment, readFile: readFile,
             host: ConfigHost().forTool)
@@ -139,7 +144,7 @@ struct HealthcheckQuery: Sendable, Hashable {
         let all =
             config.listenMetricsURLs + config.listenClientHTTPURLs + config.listenClientURLs
         if let chosen = all.first(where: { $0.scheme.isSecure == asksForTLS }) ?? all.first {
-            endpoints = [HealthcheckQuery.local(chosen)]
+            endpoints = [chosen.local]
         }
     }
 
@@ -183,14 +188,6 @@ struct HealthcheckQuery: Sendable, Hashable {
                 ? Certificate(file: tls.certFile, keyFile: tls.keyFile)
                 : Certificate(file: tls.clientCertFile, keyFile: tls.clientKeyFile)
             if !own.file.isEmpty, !found.contains(own) { found.append(own) }
-        }
-    }
-
-    private static func local(_ url: ConfigURL) -> String {
-        switch url.host {
-        case "0.0.0.0" where !url.scheme.isUnix: url.replacing(host: "127.0.0.1")
-        case "::" where !url.scheme.isUnix: url.replacing(host: "::1")
-        default: url.text
         }
     }
 }

@@ -1,13 +1,15 @@
 //  The samples of a member's `/metrics` page.
 
+import EtcdConfig
 import EtcdMembership
 import EtcdProto
 import EtcdReplica
+package import EtcdTLS
 import Raft
 import RuntimeCore
 
 /// One parsed response of `/metrics`. Samples of the same metric with different labels are summed.
-struct MetricsReading: Sendable {
+package struct MetricsReading: Sendable {
     /// A histogram: the number of observations, and the cumulative count of each bucket.
     struct Histogram: Sendable {
         var count = 0.0
@@ -26,6 +28,12 @@ struct MetricsReading: Sendable {
         /// The address of the last client, and the time in seconds since 1970; `nil` if the client
         /// has recovered. The address is empty in `/metrics`.
         var last: (client: String, time: Int)?
+    }
+
+    /// An entry of a member's revocation list.
+    package struct Revocation: Sendable, Hashable {
+        package let isOfPeer: Bool
+        package let serial: SerialNumber
     }
 
     private var values: [String: Double] = [:]
@@ -64,8 +72,18 @@ struct MetricsReading: Sendable {
     private(set) var lockouts: [Lockout] = []
     /// How often the member has received the call Status, which few clients make.
     private(set) var statusCalls: Double?
+    /// `ServerConfig.sharedSettings`. etcd reports only its quota.
+    package private(set) var settings: [String: String] = [:]
+    /// When the certificates expire that clients use, by their serial numbers.
+    private(set) var clientCertificates: [String: Int] = [:]
+    package private(set) var revoked: Set<Revocation> = []
+    /// The number of revocation lists that are complete in `revoked`.
+    private var revocationLists: Int = 0
 
-    init(_ text: String) {
+    /// The entries of the lists for clients and for peers; `nil` unless both are known.
+    var revocations: Set<Revocation>? { revocationLists == 2 ? revoked : nil }
+
+    package init(_ text: String) {
         for line in text.split(separator: "\n") where !line.hasPrefix("#") {
             let parts = line.split(separator: " ")
             guard parts.count > 1, let value = Double(parts[parts.count - 1]), value.isFinite else {
@@ -134,6 +152,17 @@ struct MetricsReading: Sendable {
             }
             if let place { lockouts[place].last = (label("client") ?? "", Int(value)) }
         case "grpc_server_started_total" where label("grpc_method") == "Status": statusCalls = value
+        case ServerConfig.settingMetric:
+            if let name = label("name") { settings[name] = label("value") }
+        case "etcd_server_quota_backend_bytes" where settings["quota-backend-bytes"] == nil:
+            settings["quota-backend-bytes"] = String(Int(value))
+        case "etcd_swift_tls_certificate_expiry_timestamp_seconds"
+        where label("file") == LoadedCertificate.clientPlace:
+            if let serial = label("serial") { clientCertificates[serial] = Int(value) }
+        case "etcd_swift_tls_revocations": revocationLists += 1
+        case "etcd_swift_tls_revoked":
+            guard let serial = label("serial").flatMap(SerialNumber.init(text:)) else { break }
+            revoked.insert(Revocation(isOfPeer: label("side") == "peer", serial: serial))
         case "etcd_server_id": memberID = id("server_id")
         case "etcd_server_version": serverVersion = label("server_version")
         case "etcd_swift_version": ownVersion = label("version")
@@ -153,7 +182,7 @@ struct MetricsReading: Sendable {
         return String(line[start.upperBound...].prefix { $0 != "\"" })
     }
 
-    subscript(_ name: String) -> Double? { values[name] }
+    package subscript(_ name: String) -> Double? { values[name] }
 
     func histogram(_ name: String) -> Histogram {
         Histogram(count: values["\(name)_count"] ?? 0, buckets: bounds[name] ?? [:])

@@ -3,52 +3,65 @@
 import EtcdClient
 import EtcdHTTPClient
 import EtcdNet
-import EtcdProto
 import EtcdTLS
 import EtcdToolSupport
 import NIOCore
 import NIOPosix
 import RuntimeCore
-import RuntimePosix
 import X509
 
 enum CertificateList {
     static func text(of directory: SetupDirectory) async -> String {
         let record = directory.record
-        let now = CivilDate(SystemClock().now().wall).unixSeconds
+        let now = directory.now
         let options = directory.clientSettings.tls
-        let ends = await concurrently(record.endpoints) { await presentedEnd(at: $0, options) }
-        let presented = Dictionary(zip(record.endpoints, ends)) { first, _ in first }
+        let serials = await concurrently(record.endpoints) {
+            await presentedSerial(at: $0, options)
+        }
+        let presented = Dictionary(zip(record.endpoints, serials)) { first, _ in first }
             .compactMapValues(\.self)
         // A restore brings back the users of its backup.
         var users: [String] = []
         if !record.retiredUsers.isEmpty, !presented.isEmpty {
             try? await ClusterAccess.run(directory) {
-                users = try await $0.call(AuthUserListRequest()).users
+                users = try await $0.users()
             }
         }
         func state(of issued: SetupRecord.Issued, isNewest: Bool) -> String {
+            let isRevoked = record.revoked.contains(issued)
+            let isOfMember = [.member, .peer].contains(issued.kind)
+            let place = record.members.first { isOfMember && $0.place.name == issued.holder }?.place
+            let serial = place.flatMap { presented[$0.clientURL] }
+            // A member installs both its certificates together, and they are recorded in a row.
+            let position = record.issued.firstIndex { $0.serial == serial }
+            if let position,
+                record.issued[position...].prefix(2).contains(where: { $0.serial == issued.serial })
+            {
+                return "in use" + (isRevoked ? ", REVOKED" : issued.end < now ? ", EXPIRED" : "")
+            }
             if record.retiredUsers.contains(issued.user) {
                 return users.contains(issued.user) ? "REMOVE AGAIN" : "removed"
             }
-            let place = record.members.first { $0.user == issued.user }?.place
-            // A member installs both its certificates together, and they expire together.
-            let end = place.flatMap { presented[$0.clientURL] }
-            if end == issued.end { return issued.end < now ? "in use, EXPIRED" : "in use" }
+            if isRevoked { return "revoked" }
             if issued.end < now { return "expired" }
             guard isNewest else { return "superseded" }
-            return place == nil ? "newest" : end == nil ? "no response" : "NOT INSTALLED"
+            return place == nil ? "newest" : serial == nil ? "no response" : "NOT INSTALLED"
         }
-        func row(_ holder: String, _ kind: String, _ serial: String, _ end: Int, _ state: String)
+        func row(
+            _ holder: String, _ kind: String, _ serial: SerialNumber, _ end: Int, _ state: String
+        )
             -> [String]
         {
-            [holder, kind, serial, String(CivilDate(unixSeconds: end).text().prefix(10)), state]
+            [
+                holder, kind, serial.description,
+                String(CivilDate(unixSeconds: end).text().prefix(10)), state,
+            ]
         }
         var rows = [("ca", directory.authority), ("peer-ca", directory.peerAuthority)].map {
             name, pair in
             let end = pair.certificate.end
             return row(
-                name, "CA", pair.certificate.serialText, end, end < now ? "expired" : "newest")
+                name, "CA", pair.certificate.serial, end, end < now ? "expired" : "newest")
         }
         let groups = Dictionary(grouping: record.issued) { "\($0.holder) \($0.kind.rawValue)" }
         for (_, group) in groups.sorted(by: { $0.key < $1.key }) {
@@ -61,13 +74,12 @@ enum CertificateList {
         return ResultTable.text(["holder", "kind", "serial", "valid until", "state"], rows)
     }
 
-    /// Returns when the certificate at a URL expires, which differs for each file of a member;
-    /// `nil` if the member does not respond.
-    static func presentedEnd(at url: String, _ options: TLSOptions) async -> Int? {
+    /// Returns the serial number of the certificate at a URL; `nil` if the member does not respond.
+    static func presentedSerial(at url: String, _ options: TLSOptions) async -> SerialNumber? {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         return try? await CertificateSummary.presented(
             by: url, options, timeout: .seconds(2), on: loop
         )
-        .get().first?.notAfter
+        .get().first?.serial
     }
 }

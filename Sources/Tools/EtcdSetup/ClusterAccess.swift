@@ -1,38 +1,39 @@
 //  Changes the users and roles of a cluster as root, with the administrator's certificate.
 
 import EtcdClient
-import EtcdHTTPClient
+import EtcdConfig
+import EtcdDiagnosis
 import EtcdNet
 import EtcdProto
 import EtcdTLS
 import EtcdToolSupport
-import NIOCore
-import NIOPosix
 import RuntimeCore
 
 /// Each step reads the state first, so it can be repeated, and changes nothing that is right.
 struct ClusterAccess {
     private static let root: String = "root"
-    private static let timeout: TimeAmount = .seconds(5)
     /// How long the steps are retried, because the members may just be starting.
     private static let patience: Duration = .seconds(10)
 
-    private let settings: ClientSettings
-    private let client: Client
-    private let record: SetupRecord
+    private let connection: any ClusterConnection
+    private let directory: SetupDirectory
+
+    private var record: SetupRecord { directory.record }
 
     /// Runs the steps, and retries them while the cluster is unavailable.
     static func run(_ directory: SetupDirectory, _ steps: (ClusterAccess) async throws -> Void)
         async throws
     {
+        if let own = directory.record.clientCertificates.first, own.end < directory.now {
+            throw ToolError("\(directory.shown)/admin.crt has expired; first run setup renew")
+        }
         let settings = directory.clientSettings
         let deadline = ContinuousClock.now + patience
         while true {
-            let client = try Client(settings, loop: MultiThreadedEventLoopGroup.singleton.next())
-            defer { client.close() }
+            let connection = try directory.surroundings.connect(settings)
+            defer { connection.close() }
             do {
-                return try await steps(
-                    ClusterAccess(settings: settings, client: client, record: directory.record))
+                return try await steps(ClusterAccess(connection: connection, directory: directory))
             } catch let status as GRPCStatus {
                 // A member that starts may have created its user since the last step.
                 if status.message.hasSuffix("already exists"), .now < deadline { continue }
@@ -63,49 +64,84 @@ struct ClusterAccess {
     func call<Request: ClientRequest>(_ request: Request) async throws(GRPCStatus)
         -> Request.Response
     {
-        try await client.call(request, timeout: Self.timeout)
+        try await connection.call(request)
     }
 
-    /// Gives the administrator and the members their users, deletes the retired users, which a
-    /// restore may have brought back, and enables authentication.
-    func secure() async throws {
-        let known = record.teams.map(\.user) + record.members.map(\.user) + record.retiredUsers
-        for user in try await call(AuthUserListRequest()).users where !known.contains(user) {
-            guard let base = user.wholeMatch(of: /(.+)~\d+/)?.1, known.contains(String(base)) else {
+    func users() async throws(GRPCStatus) -> [String] {
+        try await call(AuthUserListRequest()).users
+    }
+
+    private func report(_ line: String) { directory.surroundings.write("\(line.printable)\n") }
+
+    /// Deletes the retired users, which a restore may have brought back, and enables
+    /// authentication. A user or a role that root has taken from a member is not given back.
+    ///
+    /// - Parameter base: the first user of the team or the member that the command is about.
+    func secure(about base: String) async throws {
+        try await checkCopy(about: base)
+        let users = try await users()
+        for member in record.members {
+            let earlier = record.retiredUsers(SetupUser.memberPrefix + member.place.name)
+            // Without root, the members run etcd, which adds no users by itself.
+            guard !users.contains(Self.root) || earlier.contains(where: users.contains) else {
                 continue
             }
-            throw ToolError(
-                "the cluster has the user \(user), which this directory does not know; it is an "
-                    + "old copy, so use the newest one")
+            try await makeAdministrator(member.user)
         }
-        for user in [Self.root] + record.members.map(\.user) { try await makeAdministrator(user) }
-        for user in try await call(AuthUserListRequest()).users
-        where record.retiredUsers.contains(user) {
+        try await makeAdministrator(Self.root)
+        for user in users where record.retiredUsers.contains(user) {
             let name = String(user.prefix { $0 != "~" })
             let hasRole = try await call(AuthUserGetRequest(name: user)).roles.contains(name)
             try await delete(
                 user, role: hasRole && !record.teams.contains { $0.name == name } ? name : nil)
-            ToolOutput.write("deleted the user \(user.printable), who was removed earlier\n")
+            report("deleted the user \(user), whose files are revoked")
         }
         try await call(AuthEnableRequest())
     }
 
-    /// Throws if a member opens the v2 keys in spite of authentication.
-    func checkV2Keys() async throws {
-        let pages = try ClientPages(settings, timeout: .seconds(2))
-        defer { pages.close() }
-        for endpoint in settings.endpoints {
-            guard let page = await pages.get("/metrics", at: endpoint) else {
-                ToolOutput.writeError(
-                    "warning: \(endpoint) does not respond, and was not checked\n")
+    /// Throws if a newer copy of the directory has given `base` a new user. The evidence is a user
+    /// with such a name and its role, while the one that this copy knows is gone.
+    func checkCopy(about base: String) async throws {
+        let users = try await users()
+        let current = record.teams.map(\.user) + record.members.map(\.user)
+        let known = current + record.retiredUsers
+        for user in users where !known.contains(user) {
+            guard let match = user.wholeMatch(of: /(.+)~(\d+)/), Int(match.2) ?? 0 > 1 else {
                 continue
             }
-            let lines = page.body.readableBytesView.split(separator: UInt8(ascii: "\n"))
-            let gauge = lines.first { $0.starts(with: "etcd_swift_v2_keys_open ".utf8) }
+            let first = String(match.1)
+            let role = first.hasPrefix(SetupUser.memberPrefix) ? Self.root : first
+            guard known.contains(first),
+                !current.contains(where: { ($0 + "~").hasPrefix(first + "~") && users.contains($0) }
+                ),
+                try await call(AuthUserGetRequest(name: user)).roles == [role]
+            else { continue }
+            let message =
+                "the cluster has the user \(user), which this directory does not know; it is an "
+                + "old copy, so use the newest one"
+            guard first != base else {
+                throw ToolError("\(message). If you have none, delete that user with etcdctl")
+            }
+            directory.surroundings.warn(message)
+        }
+    }
+
+    /// Throws if a member opens the v2 keys in spite of authentication.
+    ///
+    /// - Returns: the metrics of the members.
+    @discardableResult
+    func checkV2Keys() async throws -> [String: MetricsReading] {
+        let readings = await directory.readings()
+        for place in record.members.map(\.place) {
+            let endpoint = place.clientURL
+            guard let reading = readings[place.name] else {
+                directory.surroundings.warn("\(endpoint) does not respond, and was not checked")
+                continue
+            }
             // etcd has no such metric. Our members would report the request as a client's mistake.
             let isOpen =
-                if let gauge { gauge.last == UInt8(ascii: "1") } else {
-                    await pages.get("/v2/keys/", at: endpoint)?.status == 200
+                if let gauge = reading["etcd_swift_v2_keys_open"] { gauge == 1 } else {
+                    await connection.page("/v2/keys/", at: endpoint)?.status == 200
                 }
             if isOpen {
                 throw ToolError(
@@ -113,11 +149,12 @@ struct ClusterAccess {
                         + "from its settings, and restart it. etcd-swift serves v2 without it")
             }
         }
+        return readings
     }
 
     /// Creates a user whose password nobody knows, unless it exists, and gives it the role root.
     func makeAdministrator(_ user: String) async throws(GRPCStatus) {
-        if try await !call(AuthUserListRequest()).users.contains(user) {
+        if try await !users().contains(user) {
             try await call(AuthUserAddRequest(name: user, password: RandomText.make()))
         }
         if try await call(AuthUserGetRequest(name: user)).roles.contains(Self.root) { return }
@@ -130,7 +167,7 @@ struct ClusterAccess {
         if let role, try await call(AuthRoleListRequest()).roles.contains(role) {
             try await call(AuthRoleDeleteRequest(role: role))
         }
-        if try await call(AuthUserListRequest()).users.contains(user) {
+        if try await users().contains(user) {
             try await call(AuthUserDeleteRequest(name: user))
         }
     }
@@ -156,46 +193,54 @@ struct ClusterAccess {
         }
     }
 
-    /// Gives a user this password and only this role. It ends with the user's authentication, which
-    /// succeeds only while authentication is enabled.
-    func setUser(_ user: String, password: String, role: String) async throws(GRPCStatus) {
-        if try await !call(AuthUserListRequest()).users.contains(user) {
-            try await call(AuthUserAddRequest(name: user, password: password))
-            if record.teams.contains(where: { $0.user == user && $0.hasCertificate }) {
-                ToolOutput.write("the user \(user) was missing; its old files work again\n")
-            }
+    /// Gives a team its user, with only the team's role.
+    ///
+    /// A password that root has set stays. One that root had replaced, and that a restore has
+    /// brought back, does not.
+    func setUser(ofTeam place: Int, isNew: Bool = false) async throws {
+        let team = record.teams[place]
+        let user = team.user
+        /// Records the password before the cluster gets it.
+        func currentPassword() throws -> String {
+            if let password = record.teams[place].password { return password }
+            directory.record.teams[place].password = RandomText.make()
+            try directory.commit()
+            report("\(user) has a new password, which is in \(team.name).env")
+            return try currentPassword()
+        }
+        if try await !users().contains(user) {
+            try await call(AuthUserAddRequest(name: user, password: currentPassword()))
+            if team.hasCertificate, !isNew { report("the user \(user) was missing, and is back") }
         }
         let roles = try await call(AuthUserGetRequest(name: user)).roles
-        if !roles.contains(role) {
-            try await call(AuthUserGrantRoleRequest(user: user, role: role))
+        if !roles.contains(team.name) {
+            try await call(AuthUserGrantRoleRequest(user: user, role: team.name))
         }
-        for other in roles where other != role {
+        for other in roles where other != team.name {
             try await call(AuthUserRevokeRoleRequest(name: user, role: other))
-            ToolOutput.write("revoked the role \(other.printable) from \(user)\n")
+            report("revoked the role \(other) from \(user)")
         }
+        if let password = record.teams[place].password, try await accepts(password, of: user) {
+            return
+        }
+        for former in team.formerPasswords ?? [] where try await accepts(former, of: user) {
+            try await call(AuthUserChangePasswordRequest(name: user, password: currentPassword()))
+            return report("a password of \(user) that root had replaced was back, and is gone")
+        }
+        directory.record.teams[place].changePassword(to: nil)
+        report(
+            "root has changed the password of \(user), which stays; \(team.name).env has none "
+                + "until you add ETCDCTL_USER=\(user):PASSWORD")
+    }
+
+    /// Throws unless authentication is enabled.
+    private func accepts(_ password: String, of user: String) async throws(GRPCStatus) -> Bool {
         do throws(GRPCStatus) {
-            try await authenticate(user, password)
+            try await call(AuthenticateRequest(name: user, password: password))
+            return true
         } catch {
             guard error.code == .invalidArgument else { throw error }
-            try await call(AuthUserChangePasswordRequest(name: user, password: password))
-            try await authenticate(user, password)
+            return false
         }
-    }
-
-    private func authenticate(_ user: String, _ password: String) async throws(GRPCStatus) {
-        let _: AuthenticateResponse = try await client.call(
-            AuthenticateRequest.method, AuthenticateRequest(name: user, password: password),
-            options: CallOptions(deadline: .now() + Self.timeout))
-    }
-}
-
-extension SetupDirectory {
-    /// The settings of `admin.env`.
-    var clientSettings: ClientSettings {
-        var settings = ClientSettings(endpoints: record.endpoints)
-        settings.tls.trustedCAFile = "\(path)/ca.crt"
-        settings.tls.clientCertificateFile = "\(path)/admin.crt"
-        settings.tls.clientKeyFile = "\(path)/admin.key"
-        return settings
     }
 }

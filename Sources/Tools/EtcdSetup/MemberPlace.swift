@@ -13,6 +13,12 @@ struct MemberPlace: Codable, Hashable, Sendable {
     /// The advertised address, and then the further names.
     let hosts: [String]
 
+    /// Checks nothing.
+    init(name: String, hosts: [String]) {
+        self.name = name
+        self.hosts = hosts
+    }
+
     /// Parses `NAME=ADDRESS,FURTHER,…`.
     init(_ text: String) throws(ToolError) {
         let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)

@@ -1,93 +1,105 @@
-//  `setup init`, `setup member` and `setup renew`, which make the files for the machines.
+//  `setup member`, which adds, replaces and removes the members of a directory.
 
-import CommandLineParser
 import EtcdConfig
+import EtcdDiagnosis
 import EtcdProto
 import EtcdToolSupport
-import RuntimeCore
 
 struct MemberTasks {
-    private static let membersMax: Int = 100
+    private let directory: SetupDirectory
+    private let machines: MachineFiles
+    private let endpoints: [String]
+    private let readings: [String: MetricsReading]
 
-    private let invocation: ToolInvocation
-
-    init(_ invocation: ToolInvocation) { self.invocation = invocation }
-
-    func create() throws {
-        let arguments = invocation.arguments
-        guard (2...Self.membersMax + 1).contains(arguments.count), !arguments[0].contains("=")
-        else {
-            throw ToolError(
-                "give a new directory and 1 to \(Self.membersMax) members, as in: setup init prod "
-                    + "infra0=10.0.0.1 infra1=10.0.0.2 infra2=10.0.0.3")
-        }
-        let places = try arguments.dropFirst().map(MemberPlace.init)
-        try MemberPlace.checkDistinct(places)
-        let directory = try SetupDirectory.create(arguments[0], members: places)
-        ToolOutput.write(
-            "created \(directory.shown), with the keys of the CAs; keep it secret, and back it up\n"
-                + installSteps(directory)
-                + "to use etcdctl as root: . \("\(directory.path)/admin.env".shellWord)\n")
+    init(_ directory: SetupDirectory) async {
+        self.directory = directory
+        machines = MachineFiles(directory: directory)
+        endpoints = directory.record.endpoints
+        readings = await directory.readings()
     }
 
-    func renew() throws {
-        let directory = try SetupDirectory(invocation.arguments[0])
-        let teams = directory.record.teams.filter(\.hasCertificate)
-        try directory.issueToMembers()
-        try directory.issueToAdministrator()
-        for team in teams { try directory.issue(to: team) }
-        try directory.commit()
-        let end = CivilDate(unixSeconds: directory.record.issued.last?.end ?? 0).text()
-        ToolOutput.write(
-            "the new certificates are valid until \(end); the old ones work until they expire\n"
-                + installSteps(directory))
-        if teams.isEmpty { return }
-        ToolOutput.write(
-            "give these teams ca.crt and their new .crt and .key: "
-                + "\(teams.map(\.name).joined(separator: ", "))\n")
+    private func position(of name: String) -> Int? {
+        directory.record.members.firstIndex { $0.place.name == name }
     }
 
-    func change() async throws {
-        let directory = try SetupDirectory(invocation.arguments[0])
-        let endpoints = directory.record.endpoints
-        let summary =
-            if invocation.isOn("remove") {
-                try await remove(String(invocation.arguments[1].prefix { $0 != "=" }), directory)
-            } else {
-                try await add(MemberPlace(invocation.arguments[1]), directory)
-            }
-        try directory.issueToMembers()
-        try directory.commit()
-        ToolOutput.write("\(summary)\n" + installSteps(directory))
-        guard directory.record.endpoints != endpoints else { return }
-        ToolOutput.write("the endpoints in the .env files have changed; give them to the clients\n")
-    }
-
-    private func add(_ place: MemberPlace, _ directory: SetupDirectory) async throws -> String {
-        let known = directory.record.members.firstIndex { $0.place.name == place.name }
+    func add(_ place: MemberPlace) async throws {
         let others = directory.record.members.map(\.place).filter { $0.name != place.name }
         if let other = others.first(where: { $0.address == place.address }) {
             throw ToolError(
                 "\(place.address) is the address of \(other.name); to replace that member, use its "
                     + "name, or remove it first")
         }
+        machines.compareSettings(readings)
         let hosts = place.hosts.joined(separator: ", ")
-        if let known {
-            let before = directory.record.members[known].place.hosts.joined(separator: ", ")
-            directory.record.members[known].place = place
-            return "\(place.name) is at \(hosts)"
-                + (before == hosts ? "" : ", and was at \(before)")
+        guard let known = position(of: place.name) else {
+            let base = SetupUser.memberPrefix + place.name
+            var user: String?
+            try await ClusterAccess.run(directory) { cluster in
+                let taken = try await cluster.users()
+                let name = user ?? directory.record.newUser(base, taken: taken)
+                user = name
+                try await cluster.makeAdministrator(name)
+            }
+            directory.record.members.append(SetupRecord.Member(place: place, user: user ?? base))
+            try machines.make(readings)
+            return finish("\(place.name) may join the cluster at \(hosts)", first: place.name)
         }
-        let user = directory.record.newUser(SetupUser.memberPrefix + place.name)
-        try await ClusterAccess.run(directory) { try await $0.makeAdministrator(user) }
-        directory.record.members.append(SetupRecord.Member(place: place, user: user))
-        return "\(place.name) may join the cluster at \(hosts)"
+        let before = directory.record.members[known].place
+        let isRunning = readings[place.name] != nil
+        guard isRunning, before.address == place.address, before != place else {
+            // A member that still runs keeps its user, in case its new file is never installed.
+            return try await replace(at: known, with: place, changesUser: !isRunning)
+        }
+        directory.record.members[known].place = place
+        try machines.make(readings)
+        finish("\(place.name) is at \(hosts); it is running, so its old certificates stay valid")
     }
 
-    private func remove(_ name: String, _ directory: SetupDirectory) async throws -> String {
-        let member = directory.record.members.first { $0.place.name == name }
-        let retired = directory.record.retiredUsers(SetupUser.memberPrefix + name)
-        guard member != nil || !retired.isEmpty else {
+    func replaceLostKeys(of name: String) async throws {
+        guard let known = position(of: name) else { preconditionFailure("no member \(name)") }
+        try await replace(at: known, with: directory.record.members[known].place, changesUser: true)
+    }
+
+    /// Revokes the certificates of a member. A new user also ends their role at once, but needs a
+    /// quorum, which a cluster lacks before its bootstrap and in a disaster.
+    private func replace(at position: Int, with place: MemberPlace, changesUser: Bool) async throws
+    {
+        let old = directory.record.members[position]
+        let base = SetupUser.memberPrefix + place.name
+        let hasNewUser =
+            changesUser && readings.values.contains { $0["etcd_server_has_leader"] == 1 }
+        func record(user: String) throws {
+            directory.record.members[position] = SetupRecord.Member(place: place, user: user)
+            directory.record.revokeCertificates(of: old.user)
+            try machines.make(readings)
+        }
+        if hasNewUser {
+            try await ClusterAccess.run(directory) { cluster in
+                if directory.record.members[position].user == old.user {
+                    try await cluster.checkCopy(about: base)
+                    let taken = try await cluster.users()
+                    directory.record.retire(old.user)
+                    try record(user: directory.record.newUser(base, taken: taken))
+                }
+                try await cluster.makeAdministrator(directory.record.members[position].user)
+                try await cluster.secure(about: base)
+            }
+        } else {
+            try record(user: old.user)
+        }
+        let was =
+            old.place == place ? "" : ", and was at \(old.place.hosts.joined(separator: ", "))"
+        finish(
+            "\(place.name) is at \(place.hosts.joined(separator: ", "))\(was)\n"
+                + (hasNewUser ? "its old user is deleted, and " : "")
+                + "its old certificates are refused when ALL machines have installed their new "
+                + "files; begin with \(place.name)", first: place.name)
+    }
+
+    func remove(_ name: String) async throws {
+        let member = position(of: name).map { directory.record.members[$0] }
+        let base = SetupUser.memberPrefix + name
+        guard member != nil || !directory.record.retiredUsers(base).isEmpty else {
             throw ToolError("\(directory.shown) has no member \"\(name)\"")
         }
         guard member == nil || directory.record.members.count > 1 else {
@@ -101,19 +113,21 @@ struct MemberTasks {
                     "\(name) is still a member of the cluster; first run: etcdctl member remove "
                         + String(live.id, radix: 16))
             }
-            try await cluster.secure()
+            try await cluster.secure(about: base)
             if let member { try await cluster.delete(member.user, role: nil) }
         }
-        if let member { directory.record.retiredUsers.append(member.user) }
+        if let member { directory.record.retire(member.user) }
         directory.record.members.removeAll { $0.place.name == name }
         directory.delete(["\(name).tar"])
-        return "\(name) has no user any more; the new files revoke its certificates"
+        try machines.make(readings)
+        finish("\(name) has no user any more; the new files revoke its certificates")
     }
 
-    private func installSteps(_ directory: SetupDirectory) -> String {
-        directory.record.members.map(\.place).map { place in
-            "copy \("\(directory.shown)/\(place.name).tar".shellWord) to \(place.address), and run "
-                + "there: \(invocation.program) setup install \(place.name).tar\n"
-        }.joined()
+    private func finish(_ summary: String, first: String? = nil) {
+        directory.surroundings.write("\(summary)\n")
+        machines.writeSteps(first: first)
+        guard directory.record.endpoints != endpoints else { return }
+        directory.surroundings.write(
+            "the endpoints in the .env files have changed; give them to the clients\n")
     }
 }

@@ -16,7 +16,9 @@ package enum SetupCommand {
 
     package static let entry: ToolCommand = ToolCommand(
         use: "setup", short: "Set up a cluster with mTLS and authentication.",
-        subcommands: [create, install, team, member, renew, list])
+        subcommands: [create, install, team, member, settings, renew, list])
+
+    private static let membersMax: Int = 100
 
     private static let create: ToolCommand = command(
         "init DIR NAME=ADDRESS...",
@@ -27,7 +29,23 @@ package enum SetupCommand {
               etcd-swift setup init prod infra0=10.0.0.1,etcd.example.com \\
                 infra1=10.0.0.2 infra2=10.0.0.3
             """, count: nil
-    ) { try MemberTasks($0).create() }
+    ) { invocation in
+        let arguments = invocation.arguments
+        guard (2...membersMax + 1).contains(arguments.count), !arguments[0].contains("=") else {
+            throw ToolError(
+                "give a new directory and 1 to \(membersMax) members, as in: setup init prod "
+                    + "infra0=10.0.0.1 infra1=10.0.0.2 infra2=10.0.0.3")
+        }
+        let places = try arguments.dropFirst().map(MemberPlace.init)
+        try MemberPlace.checkDistinct(places)
+        let directory = try SetupDirectory.create(
+            arguments[0], members: places, in: Surroundings(program: invocation.program))
+        ToolOutput.write(
+            "created \(directory.shown), with the keys of the CAs; keep it secret, and back it up\n"
+        )
+        MachineFiles(directory: directory).writeSteps()
+        ToolOutput.write("to use etcdctl as root: . \("\(directory.path)/admin.env".shellWord)\n")
+    }
 
     private static let install: ToolCommand = command(
         "install FILE [--to DIR]",
@@ -59,11 +77,21 @@ package enum SetupCommand {
             .text("read", "Permit reading below this path; can be repeated.", placeholder: "PATH"),
             .boolean("remove", "Lock the team out at once."),
         ]
-    ) { try await TeamTask($0).run() }
+    ) { invocation in
+        let permissions = try TeamTask.permissions(
+            read: invocation.values("read"), write: invocation.values("write"))
+        guard invocation.isOn("remove") == permissions.isEmpty else {
+            throw ToolError(
+                "give either all permissions of the team, with --read and --write, or --remove")
+        }
+        let task = try TeamTask(invocation.arguments[1], in: directory(of: invocation))
+        try await permissions.isEmpty ? task.remove() : task.grant(permissions)
+    }
 
     private static let member: ToolCommand = command(
         "member DIR NAME=ADDRESS",
-        "Create the file for a further member, or for the replacement of one with this name.",
+        "Create the file for a further member, or for the replacement of one with this name, "
+            + "whose old certificates it revokes.",
         example: """
               # Add a fourth member
               etcd-swift setup member prod infra3=10.0.0.4
@@ -74,15 +102,55 @@ package enum SetupCommand {
         flags: [
             .boolean("remove", "Forget a member that has left the cluster, and delete its user.")
         ]
-    ) { try await MemberTasks($0).change() }
+    ) { invocation in
+        let given = invocation.arguments[1]
+        let place = invocation.isOn("remove") ? nil : try MemberPlace(given)
+        let tasks = await MemberTasks(try directory(of: invocation))
+        guard let place else { return try await tasks.remove(String(given.prefix { $0 != "=" })) }
+        try await tasks.add(place)
+    }
+
+    private static let settings: ToolCommand = command(
+        "settings DIR",
+        "Check DIR/cluster.conf, and put its settings into new files for all machines.",
+        example: """
+              # After you have edited prod/cluster.conf
+              etcd-swift setup settings prod
+            """, count: 1
+    ) { invocation in
+        let directory = try directory(of: invocation)
+        let machines = MachineFiles(directory: directory)
+        try machines.make(await directory.readings())
+        ToolOutput.write("the new files have the settings of \(directory.settingsPath)\n")
+        machines.writeSteps()
+    }
 
     private static let renew: ToolCommand = command(
-        "renew DIR", "Create new certificates for all members, teams and the administrator.",
+        "renew DIR [NAME] [--lost]",
+        "Create new certificates for all, or only for admin, a team or a member. The old ones work "
+            + "until they expire, and passwords stay.",
         example: """
               # Then install the new file on each machine
               etcd-swift setup renew prod
-            """, count: 1
-    ) { try MemberTasks($0).renew() }
+
+              # The password or the key of the team pay has leaked
+              etcd-swift setup renew prod pay --lost
+            """, count: nil,
+        flags: [
+            .boolean(
+                "lost",
+                "Revoke the old certificates of NAME, and replace a team's password. NAME may also "
+                    + "be the file of a certificate.")
+        ]
+    ) { invocation in
+        let (arguments, isLost) = (invocation.arguments, invocation.isOn("lost"))
+        guard arguments.count == 2 || arguments.count == 1 && !isLost else {
+            throw ToolError(
+                "give a directory, and for --lost one name, as in: setup renew prod admin --lost")
+        }
+        let task = RenewalTask(directory: try directory(of: invocation))
+        try await arguments.count == 1 ? task.renewAll() : task.renew(arguments[1], isLost: isLost)
+    }
 
     private static let list: ToolCommand = command(
         "list DIR", "Show who has which certificate, and until when.",
@@ -90,7 +158,15 @@ package enum SetupCommand {
               # Find the members that still use an old certificate
               etcd-swift setup list prod
             """, count: 1
-    ) { ToolOutput.write(try await CertificateList.text(of: SetupDirectory($0.arguments[0]))) }
+    ) { invocation in
+        let directory = try directory(of: invocation)
+        ToolOutput.write(await CertificateList.text(of: directory))
+        MachineFiles(directory: directory).compareSettings(await directory.readings())
+    }
+
+    private static func directory(of invocation: ToolInvocation) throws -> SetupDirectory {
+        try SetupDirectory(invocation.arguments[0], in: Surroundings(program: invocation.program))
+    }
 
     /// - Parameter count: the number of arguments; `nil` if `body` checks them.
     private static func command(

@@ -1,7 +1,7 @@
 //  `setup team`, which gives a team its permissions and its files, or locks it out.
 
-import CommandLineParser
 import EtcdClient
+import EtcdDiagnosis
 import EtcdProto
 import EtcdToolSupport
 import RuntimeCore
@@ -13,23 +13,14 @@ struct TeamTask {
     ]
 
     private let name: String
-    private let removes: Bool
-    private let permissions: [Permission]
     private let directory: SetupDirectory
 
-    init(_ invocation: ToolInvocation) throws {
-        name = try MemberPlace.name(invocation.arguments[1])
+    init(_ name: String, in directory: SetupDirectory) throws(ToolError) {
+        self.name = try MemberPlace.name(name)
+        self.directory = directory
         if Self.reserved.contains(name) {
             throw ToolError("the name \(name) is reserved; choose another one")
         }
-        removes = invocation.isOn("remove")
-        permissions = try Self.permissions(
-            read: invocation.values("read"), write: invocation.values("write"))
-        guard removes == permissions.isEmpty else {
-            throw ToolError(
-                "give either all permissions of the team, with --read and --write, or --remove")
-        }
-        directory = try SetupDirectory(invocation.arguments[0])
     }
 
     /// Returns the permissions for these paths. One without a final slash stands for that key and
@@ -49,6 +40,15 @@ struct TeamTask {
             kinds[path] = kind
             if path.utf8.last != UInt8(ascii: "/") { kinds[path + "/"] = kind }
         }
+        for (path, kind) in kinds.sorted(by: { $0.key < $1.key }) where kind == .read {
+            let above = kinds.first {
+                $1 != .read && $0.hasSuffix("/") && path.utf8.starts(with: $0.utf8)
+            }
+            guard let above else { continue }
+            throw ToolError(
+                "\(path) cannot be read-only, because it is below \(above.key), and permissions "
+                    + "add up; give --write only for the paths beside it")
+        }
         return kinds.sorted { $0.key < $1.key }.map { path, kind in
             let key = Bytes(path)
             let isFolder = path.utf8.last == UInt8(ascii: "/")
@@ -57,20 +57,22 @@ struct TeamTask {
         }
     }
 
-    private var knownTeam: SetupRecord.Team? { directory.record.teams.first { $0.name == name } }
+    private var position: Int? { directory.record.teams.firstIndex { $0.name == name } }
 
-    func run() async throws { try await removes ? remove() : grant() }
+    private func write(_ text: String) { directory.surroundings.write(text) }
 
-    private func grant() async throws {
+    private var handover: String {
+        "give the team \(name).env, \(name).crt, \(name).key and ca.crt from \(directory.shown)\n"
+    }
+
+    func grant(_ permissions: [Permission]) async throws {
+        var place = 0
         try await ClusterAccess.run(directory) { cluster in
-            try await cluster.secure()
+            try await cluster.secure(about: name)
             try await cluster.checkV2Keys()
-            let team = try await registeredTeam(cluster)
+            place = try await registeredTeam(cluster)
             try await cluster.setRole(name, to: permissions)
-            try await cluster.setUser(team.user, password: team.password, role: name)
-        }
-        guard let place = directory.record.teams.firstIndex(where: { $0.name == name }) else {
-            return
+            try await cluster.setUser(ofTeam: place)
         }
         let team = directory.record.teams[place]
         if !team.hasCertificate || !directory.has("\(name).crt") || !directory.has("\(name).key") {
@@ -83,17 +85,19 @@ struct TeamTask {
             let access = permission.permType == .read ? "read" : "read and write"
             return "  \(access) \(keys) \(permission.key.text)\n"
         }
-        ToolOutput.write(
+        write(
             "authentication is enabled, and the user \(team.user) may only:\n\(rights.joined())"
-                + "give the team \(name).env, \(name).crt, \(name).key and ca.crt from "
-                + "\(directory.shown)\n")
+                + handover)
     }
 
     /// Records a new team before the cluster gets its user, so that another run can finish.
-    private func registeredTeam(_ cluster: ClusterAccess) async throws -> SetupRecord.Team {
-        if let known = knownTeam { return known }
-        let user = directory.record.newUser(name)
-        let hasUser = try await cluster.call(AuthUserListRequest()).users.contains(user)
+    ///
+    /// - Returns: its position in the record.
+    private func registeredTeam(_ cluster: ClusterAccess) async throws -> Int {
+        if let position { return position }
+        let users = try await cluster.users()
+        let user = directory.record.newUser(name, taken: users)
+        let hasUser = users.contains(user)
         let hasRole = try await cluster.call(AuthRoleListRequest()).roles.contains(name)
         if hasUser || hasRole {
             throw ToolError(
@@ -108,27 +112,63 @@ struct TeamTask {
             name: name, user: user, password: RandomText.make(), hasCertificate: false)
         directory.record.teams.append(team)
         try directory.commit()
-        return team
+        return directory.record.teams.count - 1
     }
 
-    private func remove() async throws {
-        guard knownTeam != nil || !directory.record.retiredUsers(name).isEmpty else {
+    /// Gives a team whose files are lost a new user, so that the old ones fail at once.
+    func replaceLostFiles() async throws {
+        guard let place = position else { preconditionFailure("no team \(name)") }
+        let machines = MachineFiles(directory: directory)
+        let old = directory.record.teams[place].user
+        let readings = await directory.readings()
+        try await ClusterAccess.run(directory) { cluster in
+            if directory.record.teams[place].user == old {
+                try await cluster.checkCopy(about: name)
+                let taken = try await cluster.users()
+                directory.record.retire(old)
+                directory.record.teams[place] = SetupRecord.Team(
+                    name: name, user: directory.record.newUser(name, taken: taken),
+                    password: RandomText.make(), hasCertificate: true)
+                try directory.issue(to: directory.record.teams[place])
+                try machines.make(readings)
+            }
+            try await cluster.secure(about: name)
+            guard try await cluster.call(AuthRoleListRequest()).roles.contains(name) else {
+                throw ToolError(
+                    "the old files are locked out, but the cluster lacks the role \(name); run "
+                        + "setup team, and install the new .tar files")
+            }
+            try await cluster.setUser(ofTeam: place, isNew: true)
+        }
+        write(
+            "the old files of \(name) are locked out; its user is now "
+                + "\(directory.record.teams[place].user), with a new password\n" + handover
+                + Self.installAdvice)
+        machines.writeSteps()
+    }
+
+    private static let installAdvice: String =
+        "install the new .tar files, so that no restore lets the old certificate in again\n"
+
+    func remove() async throws {
+        let team = position.map { directory.record.teams[$0] }
+        guard team != nil || !directory.record.retiredUsers(name).isEmpty else {
             throw ToolError("\(directory.shown) has no team \(name)")
         }
+        var readings: [String: MetricsReading] = [:]
         try await ClusterAccess.run(directory) { cluster in
-            try await cluster.secure()
-            if let team = knownTeam { try await cluster.delete(team.user, role: name) }
-            try await cluster.checkV2Keys()
+            try await cluster.secure(about: name)
+            if let team { try await cluster.delete(team.user, role: name) }
+            readings = try await cluster.checkV2Keys()
         }
-        if let team = knownTeam {
-            directory.record.retiredUsers.append(team.user)
+        let machines = MachineFiles(directory: directory)
+        if let team {
+            directory.record.retire(team.user)
             directory.record.teams.removeAll { $0.name == name }
             directory.delete(["crt", "key", "env"].map { "\(name).\($0)" })
-            try directory.issueToMembers()
-            try directory.commit()
+            try machines.make(readings)
         }
-        ToolOutput.write(
-            "the team \(name) is locked out; its keys stay in the cluster\n"
-                + "install the new .tar files, so that no restore lets the team in again\n")
+        write("the team \(name) is locked out; its keys stay in the cluster\n" + Self.installAdvice)
+        machines.writeSteps()
     }
 }

@@ -33,6 +33,14 @@ package struct InstalledMember {
     private(set) var denial: String?
     private let invocation: ToolInvocation
 
+    /// Tells that the settings could not be read, for a command that has worked without them.
+    package var warning: String? {
+        problem?.message
+            ?? denial.map {
+                "cannot read the member's settings, so run this command as root: \($0)"
+            }
+    }
+
     package init(_ invocation: ToolInvocation) throws(ToolError) {
         self.invocation = invocation
         let given = invocation.given("config-file")

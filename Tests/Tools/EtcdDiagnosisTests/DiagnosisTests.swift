@@ -199,6 +199,20 @@ private let faults: [Fault] = [
     Fault("v2-keys-open", .problem, "--enable-v2 is set") {
         $0.setMetrics(0, "etcd_swift_v2_keys_open 1")
     },
+    Fault("settings-differ", .warning, "ETCD_BACKUP_URL: a directory on a, but none on b") {
+        $0.setMetrics(0, #"etcd_swift_setting{name="backup-url",value="a directory"} 1"#)
+        $0.setMetrics(1, #"etcd_swift_setting{name="backup-url",value="none"} 1"#)
+    },
+    Fault("revocations-differ", .warning, "of b lack the serial number 0a") {
+        let lists = "etcd_swift_tls_revocations{side=\"client\"} 0\n"
+        $0.setMetrics(0, lists + lists + #"etcd_swift_tls_revoked{serial="0a",side="client"} 1"#)
+        $0.setMetrics(1, lists + lists)
+    },
+    Fault("client-certificate", .warning, "serial number 0b", "used on c") {
+        let labels = #"file="use by a client",name="0b",serial="0b",side="client""#
+        let end = $0.now + 29 * 86_400
+        $0.setMetrics(2, "etcd_swift_tls_certificate_expiry_timestamp_seconds{\(labels)} \(end)")
+    },
     Fault("lease-leak", .warning, "3000 leases; of 32 sampled leases, 31 have no keys") {
         $0.leases.count = 3_000
         $0.leases.sampled = 32

@@ -1,5 +1,6 @@
 //  The directory of `setup`, and the archives that it makes for the machines.
 
+import EtcdTLS
 import EtcdToolSupport
 import RuntimeCore
 import RuntimePosix
@@ -66,6 +67,7 @@ struct MemberFileTests {
             ["etcd-swift.conf": settings + "LD_PRELOAD=/x.so\n".utf8],
             ["etcd-swift.conf": settings + "ETCD_CLIENT_CERT_AUTH=false\n".utf8],
             ["etcd-swift.conf": settings + "ETCD_INITIAL_CLUSTER_TOKEN='$(id)'\n".utf8],
+            ["setup.conf": Array("LD_PRELOAD=/x.so\n".utf8)],
             ["tls/member.key": try #require(sibling["tls/member.key"])],
             pair("member", of: sibling), pair("peer", of: sibling), pair("peer", of: stranger),
             pair("ca", of: stranger), stranger.filter { $0.key == "tls/peer.crl" },
@@ -117,14 +119,70 @@ struct MemberFileTests {
             {"format": 1, "token": "t", "retiredUsers": ["pay"],
              "members": [{"place": {"name": "b", "hosts": ["fd00::1", "lb"]}, "user": "u"}],
              "teams": [{"name": "pay", "user": "pay~2", "password": "p", "hasCertificate": true}],
-             "issued": [{"kind": "peer", "holder": "b", "user": "u", "serial": "7f00", "end": 9}]}
+             "issued": [{"kind": "peer", "holder": "b", "user": "u", "serial": "7f00", "end": 9},
+               {"kind": "team", "holder": "pay", "user": "pay", "serial": "01", "end": 9}]}
             """
         try PosixFileSystem().write(Array(text.utf8), to: "\(temporary.path)/setup.json")
         let record = try SetupDirectory(temporary.path).record
         #expect(record.token == "t" && record.retiredUsers == ["pay"])
         #expect(try record.members.map(\.place) == [MemberPlace("b=fd00::1,lb")])
-        #expect(record.teams.map { "\($0.name) \($0.user):\($0.password)" } == ["pay pay~2:p"])
-        #expect(record.issued.map(\.serialBytes) == [[0x7F, 0]] && record.issued[0].end == 9)
+        #expect(record.teams.map { "\($0.name) \($0.user):\($0.password!)" } == ["pay pay~2:p"])
+        #expect(
+            record.issued.map(\.serial.bytes) == [[0x7F, 0], [1]] && record.issued[0].end == 9)
+        #expect(record.revoked.clients.map(\.bytes) == [[1]] && record.revoked.peers.isEmpty)
+        #expect(try SetupRecord(record.bytes(), path: "").bytes() == record.bytes())
+    }
+
+    @Test("a record of format 2 opens whole")
+    func format2() throws {
+        let record = try SetupRecord(Array(Self.record.utf8), path: "")
+        #expect(record.generation == 7 && record.teams[0].formerPasswords == ["leaked"])
+        #expect(record.teams[0].password == nil && record.issued[0].serial.bytes == [0x7F, 0])
+        #expect((record.revoked.clients + record.revoked.peers).map(\.bytes) == [[10], [11]])
+    }
+
+    private static let record = """
+        {"format": 2, "token": "t", "retiredUsers": ["pay"], "generation": 7,
+         "members": [{"place": {"name": "b", "hosts": ["lb"]}, "user": "u"}],
+         "teams": [{"name": "pay", "user": "pay~2", "formerPasswords": ["leaked"],
+                    "hasCertificate": true}],
+         "issued": [{"kind": "peer", "holder": "b", "user": "u", "serial": "7f00", "end": 9}],
+         "revoked": {"clients": ["0a"], "peers": ["0b"]}}
+        """
+
+    @Test(
+        "a slip in the record is named by its place",
+        arguments: [
+            (#""u"}],"#, #""u"}]"#, "line 3"), (#""end": 9"#, #""end": "9""#, "issued[0].end"),
+            ("hasCertificate", "hasCert", "teams[0].hasCertificate"),
+            ("0b", "0g", "revoked.peers[0]"),
+            (#""lb""#, #""lb:1""#, "members[0].place"),
+            (#""format": 2"#, #""format": 3"#, "format"),
+            (#"["pay"]"#, #"["u"]"#, "retiredUsers"), (#""peer","#, #""pier","#, "issued[0].kind"),
+        ])
+    func slips(right: String, wrong: String, place: String) {
+        let error = #expect(throws: ToolError.self) {
+            try SetupRecord(Array(Self.record.replacing(right, with: wrong).utf8), path: "f")
+        }
+        #expect(error?.message.hasPrefix("f is invalid at \(place): ") == true)
+    }
+
+    @Test(
+        "the settings of the cluster change nothing that belongs to one machine",
+        arguments: [
+            ("ETCD_NAME=a", "each machine"), ("ETCD_DATA_DIR=/x", "each machine"),
+            ("ETCD_REQUIRE_AUTH=false", "each machine"), ("ETCD_FORCE_NEW_CLUSTER=true", "split"),
+            ("ETCD_BACKUP_ULR=s3://b", "mean ETCD_BACKUP_URL?"), ("LD_PRELOAD=x", "not a setting"),
+            ("ETCD_QUOTA_BACKEND_BYTES=lots", "lots"), ("\n\nbackups on", "line 3"),
+        ])
+    func wrongSettings(text: String, cause: String) throws {
+        let place = try MemberPlace("a=10.0.0.1")
+        let error = #expect(throws: ToolError.self) {
+            try ClusterSettings(Array(text.utf8), path: "f")
+                .config(
+                    of: MemberConfiguration(own: place, members: [place], token: "t"), path: "f")
+        }
+        #expect(error?.message.contains(cause) == true)
     }
 
     @Test("a set of files with one that cannot be written changes none")

@@ -84,6 +84,12 @@ struct MemberPlaceTests {
                 Permission(permType: .readwrite, key: Bytes("/a/"), rangeEnd: Bytes("/a0")),
                 Permission(permType: .read, key: Bytes("/c/"), rangeEnd: Bytes("/c0")),
             ])
+        for (read, write) in [("/a/frozen/", "/a"), ("/a/b", "/a/"), ("/a", "/")] {
+            #expect(throws: ToolError.self) {
+                try TeamTask.permissions(read: [read], write: [write])
+            }
+        }
+        #expect(try TeamTask.permissions(read: ["/", "/ab"], write: ["/a"]).count == 5)
         for path in ["", "/a/*", "/a/,/b/", "--read", "/a\n"] {
             #expect(throws: ToolError.self) { try TeamTask.permissions(read: [path], write: []) }
         }
@@ -98,7 +104,7 @@ struct MemberPlaceTests {
                 using: &random)!
             let user = record.newUser(base)
             #expect(!record.retiredUsers.contains(user))
-            record.retiredUsers.append(user)
+            record.retire(user)
         }
     }
 }

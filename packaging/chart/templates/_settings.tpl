@@ -29,6 +29,9 @@ ETCDCTL_ENDPOINTS: {{ $clientURL }}
 ETCDCTL_CACERT: /etc/etcd-swift/client/ca.crt
 {{- if .Values.tls.requireClientCertificates }}
 ETCD_CLIENT_CERT_AUTH: true
+{{- if .Values.auth.existingSecret }}
+ETCD_REQUIRE_AUTH: true
+{{- end }}
 ETCD_TRUSTED_CA_FILE: /etc/etcd-swift/client/ca.crt
 ETCDCTL_CERT: /etc/etcd-swift/client/tls.crt
 ETCDCTL_KEY: /etc/etcd-swift/client/tls.key

@@ -89,6 +89,9 @@ containers:
         if [ -s $file ]; then
           export ETCD_ROOT_PASSWORD_FILE=$file
           [ -n "$ETCD_JOIN_USER" ] || export ETCD_JOIN_USER=root ETCD_JOIN_PASSWORD_FILE=$file
+          {{- if and .Values.tls.clientSecret .Values.tls.requireClientCertificates }}
+          [ -n "$ETCD_REQUIRE_AUTH" ] || export ETCD_REQUIRE_AUTH=true
+          {{- end }}
         fi
         exec entrypoint
     {{- end }}

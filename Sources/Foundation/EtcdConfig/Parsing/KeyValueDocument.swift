@@ -24,6 +24,15 @@ package struct KeyValueDocument: Sendable {
     /// - Throws: if that would change another value, as with an assignment of several lines.
     package mutating func set(_ key: String, to value: String) throws(ValueError) {
         if values[key] == value { return }
+        try change(key, to: value)
+    }
+
+    /// Deletes all assignments of a key.
+    package mutating func remove(_ key: String) throws(ValueError) {
+        while values[key] != nil { try change(key, to: nil) }
+    }
+
+    private mutating func change(_ key: String, to value: String?) throws(ValueError) {
         var lines = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         if lines.last?.isEmpty == true { lines.removeLast() }
         let assigned = KeyValueFile(bytes).entries.first { $0.key == key }.map { $0.line - 1 }
@@ -31,9 +40,10 @@ package struct KeyValueDocument: Sendable {
             assigned ?? lines.firstIndex { $0.starts(with: "#\(key)=".utf8) } ?? lines.count
         lines.replaceSubrange(
             min(place, lines.count)..<min(place + 1, lines.count),
-            with: [ArraySlice("\(key)=\(KeyValueFile.quoted(value))".utf8)])
+            with: value.map { [ArraySlice("\(key)=\(KeyValueFile.quoted($0))".utf8)] } ?? [])
         guard let changed = try? KeyValueDocument(lines.flatMap { $0 + "\n".utf8 }),
-            changed.values == values.merging([key: value], uniquingKeysWith: { $1 })
+            value == nil || changed.values[key] == value,
+            changed.values.filter({ $0.key != key }) == values.filter({ $0.key != key })
         else { throw ValueError("cannot change \(key); write each assignment on one line") }
         self = changed
     }

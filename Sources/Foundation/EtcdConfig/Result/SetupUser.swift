@@ -1,6 +1,7 @@
-//  The mark by which a member knows that `setup` has made its certificate.
+//  The names that are reserved for the users of members.
 
 package enum SetupUser {
-    /// Begins the common name, and so the user, of each member. No name of a team has a `~`.
+    /// Begins the common name, and so the user, of each member from `setup`. No name of a team has
+    /// a `~`.
     package static let memberPrefix: String = "etcd-member~"
 }

@@ -123,6 +123,10 @@ extension Setting {
 
     static let auth: [Setting] = [
         Setting(
+            "require-auth", .bool, "false", .auth,
+            "Enable authentication before serving clients, and refuse certificates that have no "
+                + "user. Not in etcd."),
+        Setting(
             "auth-token", .string, "simple", .auth,
             "Type of authentication token: simple, or jwt,sign-method=METHOD with the options "
                 + "pub-key, priv-key and ttl. Empty turns tokens off."),

@@ -14,7 +14,9 @@ struct ConfigValidation {
         settings = sources.settings
         var config = settings.serverConfig(CheckedSettings(sources, host: host, findings))
         config.rootPassword = sources.rootPassword
+        config.requiresAuth = settings.isSet("require-auth") ? settings.flag("require-auth") : nil
         self.config = config
+        AuthRules(settings: settings, findings: findings).checkAdministrator(config)
         ProtectionRules(settings: settings, findings: findings).checkPeerPort(config, host: host)
         problems = findings.problems
         notices = findings.notices

@@ -66,6 +66,9 @@ package struct ListenerTLS: Sendable {
     package var identifiesUsers = false
     /// Called on event loops for each connection that fails during the TLS handshake.
     package var rejected: @Sendable (TLSRejection) -> Void
+    /// Called on event loops for each accepted certificate. Returns what to call when its
+    /// connection has closed.
+    package var accepted: (@Sendable (CertificateSummary) -> @Sendable () -> Void)?
 
     /// Whether only clients with a trusted certificate can send requests.
     package var authenticatesAll: Bool { context.options.verifiesClients && !acceptsPlainText }

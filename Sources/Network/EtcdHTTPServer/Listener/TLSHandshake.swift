@@ -205,6 +205,9 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         if let certificate, let reason = watchRevocation(of: certificate, on: context.channel) {
             return reject(reason, certificate)
         }
+        if let certificate, let closed = tls.accepted?(CertificateSummary(certificate)) {
+            context.channel.closeFuture.whenComplete { _ in closed() }
+        }
         let info = ConnectionInfo(
             remoteAddress: remoteAddress, localAddress: localAddress, isTLS: true,
             commonName: tls.identifiesUsers ? certificate?.commonName : nil,

@@ -13,18 +13,23 @@ package struct CertificateSummary: Sendable, Hashable {
     package let notAfter: Int
     /// Whether its extended key usage permits client authentication.
     package private(set) var permitsClients = true
+    package let serial: SerialNumber
 
-    package init(name: String, notBefore: Int, notAfter: Int) {
+    package init(
+        name: String, notBefore: Int, notAfter: Int, serial: SerialNumber = SerialNumber([])
+    ) {
+        self.serial = serial
         self.name = name
         self.notBefore = notBefore
         self.notAfter = notAfter
     }
 
-    init(_ certificate: X509Certificate) {
+    package init(_ certificate: X509Certificate) {
         let name = certificate.commonName
         self.init(
             name: name.isEmpty ? certificate.organization : name,
-            notBefore: certificate.notBefore, notAfter: certificate.notAfter)
+            notBefore: certificate.notBefore, notAfter: certificate.notAfter,
+            serial: SerialNumber(certificate.serial))
         permitsClients = certificate.extensions.permits(
             CertificateVerifier.Purpose.client.identifier)
     }

@@ -1,8 +1,9 @@
 //  The certificates and CAs that a TLS context has loaded, with the times at which they expire.
 
-import RuntimeCore
-
 package struct LoadedCertificate: Sendable, Hashable {
+    /// Stands for the file of a certificate that a client has presented.
+    package static let clientPlace: String = "use by a client"
+
     package let file: String
     /// The common name, or the organization if there is none.
     package let name: String
@@ -19,12 +20,19 @@ package struct LoadedCertificate: Sendable, Hashable {
         let trusted = (options.trustedCAFile, try? TLSFile.authorities(options.trustedCAFile))
         return (chains + [trusted]).flatMap { file, certificates in
             (certificates ?? []).map { certificate in
-                let serial = certificate.serial.drop { $0 == 0 }
-                return LoadedCertificate(
+                LoadedCertificate(
                     file: file, name: CertificateSummary(certificate).name,
-                    serial: serial.map { String($0, radix: 16, width: 2) }.joined(),
+                    serial: SerialNumber(certificate.serial).description,
                     notAfter: certificate.notAfter)
             }
         }
+    }
+}
+
+extension LoadedCertificate {
+    package init(ofClient certificate: CertificateSummary) {
+        self.init(
+            file: Self.clientPlace, name: certificate.name, serial: certificate.serial.description,
+            notAfter: certificate.notAfter)
     }
 }

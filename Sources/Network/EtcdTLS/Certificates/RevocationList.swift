@@ -4,11 +4,11 @@
 import PEM
 import SwiftASN1
 
-struct RevocationList: Sendable {
-    private let serials: Set<[UInt8]>
+package struct RevocationList: Sendable {
+    package let serials: Set<SerialNumber>
 
     /// Parses one or more revocation lists in DER or PEM.
-    init(_ bytes: [UInt8], path: String = "") throws(TLSError) {
+    package init(_ bytes: [UInt8], path: String = "") throws(TLSError) {
         do {
             // DER begins with a sequence, and has the tag of an object identifier, unlike text.
             if bytes.first != 0x30 || !bytes.contains(0x06) {
@@ -27,28 +27,23 @@ struct RevocationList: Sendable {
 
     /// Returns whether the certificate with this big-endian serial number is revoked.
     func contains(_ serial: some Collection<UInt8>) -> Bool {
-        serials.contains(Self.significant(serial))
+        serials.contains(SerialNumber(serial))
     }
 
-    /// Returns `number` without its leading zeros.
-    private static func significant(_ number: some Collection<UInt8>) -> [UInt8] {
-        Array(number.drop { $0 == 0 })
-    }
-
-    private static func parseAll(_ bytes: [UInt8]) throws -> Set<[UInt8]> {
+    private static func parseAll(_ bytes: [UInt8]) throws -> Set<SerialNumber> {
         guard !bytes.isEmpty else { throw malformed }
         // The parser accepts only one element.
         var all = DER.Serializer()
         all.appendConstructedNode(identifier: .sequence) { $0.serializeRawBytes(bytes) }
         return try DER.sequence(try DER.parse(all.serializedBytes), identifier: .sequence) {
             lists in
-            var serials: Set<[UInt8]> = []
+            var serials: Set<SerialNumber> = []
             while let list = lists.next() { serials.formUnion(try parse(list)) }
             return serials
         }
     }
 
-    private static func parse(_ node: ASN1Node) throws -> Set<[UInt8]> {
+    private static func parse(_ node: ASN1Node) throws -> Set<SerialNumber> {
         try DER.sequence(node, identifier: .sequence) { fields in
             guard let list = fields.next() else { throw malformed }
             while fields.next() != nil {}
@@ -62,8 +57,9 @@ struct RevocationList: Sendable {
 
     /// Parses the serial numbers in a `TBSCertList`: version (optional), algorithm, issuer,
     /// thisUpdate, nextUpdate (optional), entries (optional).
-    private static func revoked(_ fields: inout ASN1NodeCollection.Iterator) throws -> Set<[UInt8]>
-    {
+    private static func revoked(_ fields: inout ASN1NodeCollection.Iterator) throws -> Set<
+        SerialNumber
+    > {
         var field = fields.next()
         if field?.identifier == .integer { field = fields.next() }
         guard field?.identifier == .sequence, fields.next()?.identifier == .sequence,
@@ -72,7 +68,7 @@ struct RevocationList: Sendable {
         field = fields.next()
         if isTime(field) { field = fields.next() }
         guard let entries = field, entries.identifier == .sequence else { return [] }
-        var serials: Set<[UInt8]> = []
+        var serials: Set<SerialNumber> = []
         try DER.sequence(entries, identifier: .sequence) { entries in
             while let entry = entries.next() { serials.insert(try serial(of: entry)) }
         }
@@ -83,13 +79,13 @@ struct RevocationList: Sendable {
         node?.identifier == .utcTime || node?.identifier == .generalizedTime
     }
 
-    private static func serial(of entry: ASN1Node) throws -> [UInt8] {
+    private static func serial(of entry: ASN1Node) throws -> SerialNumber {
         try DER.sequence(entry, identifier: .sequence) { fields in
             guard let number = fields.next(), number.identifier == .integer,
                 case .primitive(let bytes) = number.content
             else { throw malformed }
             while fields.next() != nil {}
-            return significant(bytes)
+            return SerialNumber(bytes)
         }
     }
 

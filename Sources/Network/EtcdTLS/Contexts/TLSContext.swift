@@ -38,10 +38,7 @@ package final class TLSContext: Sendable {
             case .unknown(let error): return error.description
             case .list(let list):
                 guard let revoked = serials.first(where: { list.contains($0) }) else { return nil }
-                let serial = revoked.drop { $0 == 0 }.map { byte in
-                    byte < 16 ? "0" + String(byte, radix: 16) : String(byte, radix: 16)
-                }
-                return "transport: certificate serial \(serial.joined()) revoked"
+                return "transport: certificate serial \(SerialNumber(revoked)) revoked"
             }
         }
     }
@@ -110,6 +107,16 @@ package final class TLSContext: Sendable {
     /// Reloads changed files, and returns the certificates and CAs that new connections use. It is
     /// empty without `TLSOptions.listsCertificates`.
     package func certificates() -> [LoadedCertificate] { refresh().certificates }
+
+    /// Reloads a changed revocation list, and returns its entries; `nil` if it is invalid.
+    package func revokedSerials() -> Set<SerialNumber>? {
+        _ = refresh(onlyList: true)
+        return switch state.withLock({ $0.revoked.value }) {
+        case .noList: []
+        case .list(let list): list.serials
+        case .unknown: nil
+        }
+    }
 
     // MARK: For connections
 

@@ -87,7 +87,7 @@ struct MemberComponents: Sendable {
                 passwords: threads.passwords, scans: threads.scans, reads: threads.reads,
                 coldReads: threads.coldReads),
             connectivity: TransportConnectivity(transport: transport),
-            needsKnownUser: tls.setupUser != nil)
+            needsKnownUser: tls.requiresAuth)
         statistics = TransportStatistics(
             transport: transport, status: replica.status, clock: clock)
         let httpMetrics = HTTPMetrics()
@@ -114,7 +114,7 @@ struct MemberComponents: Sendable {
                 directory: DataDirectory(config), bootstrapID: config.bootstrapID.rawValue,
                 advertisedURLs: (config.initialAdvertisePeerURLs + config.advertiseClientURLs).map(
                     \.text),
-                enablesAuth: config.rootPassword != nil || tls.setupUser != nil,
+                enablesAuth: config.rootPassword != nil || tls.requiresAuth,
                 replica: replica, transport: transport, handler: handler,
                 loop: loops.clients.next(),
                 clock: clock, logger: logger)
@@ -238,7 +238,12 @@ struct MemberComponents: Sendable {
         _ files: FileChecks, _ handshakes: PeerHandshakeCheck, audit: AuditLog?, tls: MemberTLS,
         local: LocalMember, handler: RequestHandler, config: ServerConfig
     ) -> MetricsPage {
-        MetricsPage([
+        var effective = config
+        effective.requiresAuth = tls.requiresAuth
+        let settings = effective.sharedSettings.sorted { $0.key < $1.key }.map {
+            (labels: "name=\"\($0)\",value=\"\($1)\"", value: 1.0)
+        }
+        return MetricsPage([
             { text in
                 replica.metrics.write(
                     into: &text, status: replica.status, members: replica.members,
@@ -247,6 +252,9 @@ struct MemberComponents: Sendable {
                 text.family(
                     "etcd_swift_version", "Which etcd-swift is running.", type: "gauge",
                     [("version=\"\(ProgramVersion.own)\"", 1)])
+                text.family(
+                    ServerConfig.settingMetric, "The settings in which all members should agree.",
+                    type: "gauge", settings)
                 text.gauge(
                     "etcd_swift_force_new_cluster",
                     "1 if this member was started with --force-new-cluster.",

@@ -31,13 +31,16 @@ package struct OpenedMember: Sendable {
         self.handler = handler
         self.peers = peers
         self.timeline = timeline
+        var conditions = conditions
+        // In other data, root may have deleted the user.
+        if !summary.isNew, replica.v3.auth.isEnabled { conditions.memberUser = nil }
         self.conditions = conditions
         if lacksAuthentication { replica.status.updateStanding { $0.wait = .authentication } }
     }
 
     /// Whether the member must enable authentication before it serves.
     var lacksAuthentication: Bool {
-        (conditions.hasRootPassword || conditions.setupUser != nil) && !replica.v3.auth.isEnabled
+        (conditions.hasRootPassword || conditions.requiresAuth) && !replica.v3.auth.isEnabled
     }
 
     /// Returns whether the cluster has anything that a client has written, or this member has

@@ -9,8 +9,10 @@ package struct ServiceConditions: Sendable {
     /// settings; `nil` without backups.
     package var store: (url: String, shellURL: String, bootstrapID: UInt64)?
     package var hasRootPassword: Bool = false
-    /// The user of this member, if `setup` has made its certificate.
-    package var setupUser: String?
+    /// `--require-auth`.
+    package var requiresAuth: Bool = false
+    /// The user that the member adds for itself to a cluster that is new, emptied or restored.
+    package var memberUser: String?
 
     package init() {}
 }

@@ -1,5 +1,5 @@
 //  The state `enablingAuth`: enables authentication before a member serves its first client, if it
-//  has a root password, or a certificate from `setup`.
+//  has a root password, or `--require-auth`.
 
 import EtcdAuth
 import EtcdDataDirectory
@@ -18,8 +18,8 @@ import RuntimeCore
 /// that enables authentication. A member that lags can therefore never reset a later password. Each
 /// step may be repeated, so several members can run this at once, and a kill loses nothing.
 ///
-/// A member from `setup` needs no password, and also gives its own user the role root. So its
-/// cluster is not open to the certificates of teams after a restore or the loss of all data.
+/// With `--require-auth`, it needs no password. So its cluster is not open to the certificates of
+/// teams after a restore or the loss of all data.
 struct AuthSetup: AdmissionState {
     private static let shortestPause: UInt64 = 50
     private static let patienceSeconds: Int = 3
@@ -50,7 +50,7 @@ struct AuthSetup: AdmissionState {
             if opened.lacksAuthentication {
                 if seconds >= Self.patienceSeconds { try round.ask(.refuseClients) }
                 let cause: String =
-                    hasPassword ? "ETCD_ROOT_PASSWORD" : "its certificate from setup"
+                    hasPassword ? "ETCD_ROOT_PASSWORD" : "ETCD_REQUIRE_AUTH"
                 var notice = Notice(
                     nil, "serving no clients until authentication is enabled, because of \(cause)",
                     reason: obstacle)
@@ -63,8 +63,10 @@ struct AuthSetup: AdmissionState {
             }
         }
         // The member needs its user only for a later repair, and `diagnose` reports a missing one.
-        if let user = opened.conditions.setupUser, !opened.replica.members.isLocalLearner,
-            failures < 3, try makeAdministrator(user, round) != nil
+        // A user that exists keeps its roles, because root may have revoked one.
+        if let user = opened.conditions.memberUser, !opened.replica.members.isLocalLearner,
+            failures < 3, failures > 0 || store.user(user) == nil,
+            try makeAdministrator(user, round) != nil
         {
             failures += 1
             return .wait(milliseconds: Self.shortestPause)

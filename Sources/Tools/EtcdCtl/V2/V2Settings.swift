@@ -24,12 +24,21 @@ struct V2Settings {
         return given.isEmpty ? environment[ClientFlags.variable(flag)] ?? "" : given
     }
 
+    private func variable(ofV3 flag: String) -> String {
+        environment[ClientFlags.variable(flag)] ?? ""
+    }
+
+    /// Whether the identity comes from the variables of the v3 commands, as in a team's file.
+    private var usesV3Identity: Bool {
+        text("cert-file").isEmpty && text("key-file").isEmpty && !variable(ofV3: "cert").isEmpty
+    }
+
     var tls: TLSOptions {
         var options = TLSOptions()
         options.dials = true
-        options.trustedCAFile = text("ca-file")
-        options.clientCertificateFile = text("cert-file")
-        options.clientKeyFile = text("key-file")
+        options.trustedCAFile = text("ca-file").isEmpty ? variable(ofV3: "cacert") : text("ca-file")
+        options.clientCertificateFile = usesV3Identity ? variable(ofV3: "cert") : text("cert-file")
+        options.clientKeyFile = usesV3Identity ? variable(ofV3: "key") : text("key-file")
         if !acceptsInsecureRecords { options.dialledServerName = text("discovery-srv") }
         return options
     }
@@ -42,7 +51,11 @@ struct V2Settings {
     /// Returns the credentials, or `nil` without a user. May prompt for a password.
     func user() throws(V2CommandError) -> ClientSettings.User? {
         do throws(ToolError) {
-            return try ClientFlags.user(text("username"))
+            guard usesV3Identity, text("username").isEmpty else {
+                return try ClientFlags.user(text("username"))
+            }
+            return try ClientFlags.user(
+                variable(ofV3: "user"), password: variable(ofV3: "password"))
         } catch {
             throw .plain(error.message)
         }

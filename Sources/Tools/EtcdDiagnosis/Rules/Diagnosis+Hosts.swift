@@ -118,16 +118,41 @@ extension Diagnosis {
                 } ?? "openssl x509 -in \(place)"
             return Finding(
                 left < 7 * day ? .problem : .warning, "certificate",
-                "the certificate \"\(certificate.name)\" "
-                    + (left < 0
-                        ? "has expired"
-                        : left < day
-                            ? "expires within a day" : "expires in \(counted(left / day, "day"))"),
+                "the certificate \"\(certificate.name)\" \(expiry(in: left))",
                 evidence: "valid until \(end), found at "
                     + found.map(\.place).joined(separator: ", "),
                 step: "renew it; see tls.md#rotate-certificates",
                 next: .shell("\(source) -noout -issuer -dates"))
         }
+    }
+
+    /// Reports the certificates of clients that expire within 30 days. The cluster itself works
+    /// without them, so these are warnings.
+    static let clientCertificates: Rule = { measured in
+        let own = measured.certificates.map(\.summary.serial.description)
+        var due: [String: (end: Int, member: String)] = [:]
+        for member in measured.members {
+            for (serial, end) in member.metrics?.latest.clientCertificates ?? [:]
+            where end - measured.now < 30 * 86_400 && !own.contains(serial) {
+                due[serial] = (end, member.title)
+            }
+        }
+        return due.sorted { ($0.value.end, $0.key) < ($1.value.end, $1.key) }.map { serial, use in
+            Finding(
+                .warning, "client-certificate",
+                "the certificate of a client \(expiry(in: use.end - measured.now))",
+                evidence: "the serial number \(serial) is valid until "
+                    + "\(CivilDate(unixSeconds: use.end).text()), and was used on \(use.member)",
+                step: "give the client a new one; the log and setup list name it; see "
+                    + "tls.md#rotate-certificates",
+                next: .log(matching: "'TLS certificate'", member: use.member))
+        }
+    }
+
+    private static func expiry(in seconds: Int) -> String {
+        if seconds < 0 { return "has expired" }
+        let days = seconds / 86_400
+        return days == 0 ? "expires within a day" : "expires in \(counted(days, "day"))"
     }
 
     static let peerPort: Rule = { measured in

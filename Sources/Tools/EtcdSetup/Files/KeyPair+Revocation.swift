@@ -1,6 +1,7 @@
 //  The revocation list of a CA (RFC 5280, 5.1), for which swift-certificates has no type.
 
 import Crypto
+import EtcdTLS
 import RuntimeCore
 import SwiftASN1
 import X509
@@ -9,15 +10,23 @@ extension KeyPair {
     /// Returns a list in DER, the only form that all releases of etcd read.
     ///
     /// - Parameters:
-    ///   - serials: the revoked serial numbers, each with a first byte of 1 to 127.
-    ///   - time: in seconds since 1970.
-    func revocationList(of serials: [[UInt8]], at time: Int) throws -> [UInt8] {
-        let date = CivilDate(unixSeconds: time)
-        func addTime(to fields: inout DER.Serializer) throws {
-            let time = try GeneralizedTime(
-                year: date.year, month: date.month, day: date.day, hours: date.hour,
-                minutes: date.minute, seconds: date.second, fractionalSeconds: 0)
-            try fields.serialize(time)
+    ///   - number: must grow with each list.
+    ///   - validity: from this update to the next, in seconds since 1970.
+    func revocationList(of serials: [SerialNumber], number: Int, validity: ClosedRange<Int>) throws
+        -> [UInt8]
+    {
+        func addTime(_ time: Int, to fields: inout DER.Serializer) throws {
+            let date = CivilDate(unixSeconds: time)
+            guard date.year < 2050 else {
+                return try fields.serialize(
+                    GeneralizedTime(
+                        year: date.year, month: date.month, day: date.day, hours: date.hour,
+                        minutes: date.minute, seconds: date.second, fractionalSeconds: 0))
+            }
+            try fields.serialize(
+                UTCTime(
+                    year: date.year, month: date.month, day: date.day, hours: date.hour,
+                    minutes: date.minute, seconds: date.second))
         }
         func addAlgorithm(to fields: inout DER.Serializer) throws {
             let ecdsaWithSHA256: ASN1ObjectIdentifier = [1, 2, 840, 10_045, 4, 3, 2]
@@ -30,18 +39,26 @@ extension KeyPair {
             try fields.serialize(1)
             try addAlgorithm(to: &fields)
             try fields.serialize(certificate.subject)
-            try addTime(to: &fields)
-            if serials.isEmpty { return }
-            try fields.appendConstructedNode(identifier: .sequence) { entries in
-                for serial in serials {
-                    try entries.appendConstructedNode(identifier: .sequence) { entry in
-                        entry.appendPrimitiveNode(identifier: .integer) { $0 += serial }
-                        try addTime(to: &entry)
+            try addTime(validity.lowerBound, to: &fields)
+            try addTime(validity.upperBound, to: &fields)
+            if !serials.isEmpty {
+                try fields.appendConstructedNode(identifier: .sequence) { entries in
+                    for serial in serials {
+                        try entries.appendConstructedNode(identifier: .sequence) { entry in
+                            try entry.serialize(serial.bytes.isEmpty ? [0] : serial.bytes[...])
+                            try addTime(validity.lowerBound, to: &entry)
+                        }
                     }
                 }
             }
+            try fields.serialize(explicitlyTaggedWithTagNumber: 0, tagClass: .contextSpecific) {
+                try $0.serializeSequenceOf(try listExtensions(number: number))
+            }
         }
-        let signature = Array(try key.signature(for: signed.serializedBytes).derRepresentation)
+        let signature = try key.sign(
+            bytes: signed.serializedBytes, signatureAlgorithm: .ecdsaWithSHA256
+        )
+        .rawRepresentation
         var list = DER.Serializer()
         try list.appendConstructedNode(identifier: .sequence) { fields in
             fields.serializeRawBytes(signed.serializedBytes)
@@ -49,6 +66,19 @@ extension KeyPair {
             try fields.serialize(ASN1BitString(bytes: signature[...]))
         }
         return list.serializedBytes
+    }
+
+    /// Returns the two extensions that RFC 5280, 5.2, requires.
+    private func listExtensions(number: Int) throws -> [Certificate.Extension] {
+        var encoded = DER.Serializer()
+        try encoded.serialize(number)
+        let issuer = SubjectKeyIdentifier(hash: certificate.publicKey).keyIdentifier
+        return [
+            try Certificate.Extension(
+                AuthorityKeyIdentifier(keyIdentifier: issuer), critical: false),
+            Certificate.Extension(
+                oid: [2, 5, 29, 20], critical: false, value: encoded.serializedBytes[...]),
+        ]
     }
 }
 

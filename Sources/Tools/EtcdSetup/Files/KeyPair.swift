@@ -6,17 +6,18 @@ import EtcdToolSupport
 import FoundationEssentials
 import PEM
 import RuntimeCore
+import RuntimePosix
 import SwiftASN1
 import X509
 
-/// A certificate with its private key, on the curve P-256.
+/// A certificate with its private key.
 struct KeyPair {
     static let daySeconds: Int = 86_400
     /// How long before its creation a certificate becomes valid, for clocks that are behind.
     static let leadSeconds: Int = daySeconds
 
     let certificate: Certificate
-    let key: P256.Signing.PrivateKey
+    let key: Certificate.PrivateKey
 
     /// Reads a pair from PEM.
     ///
@@ -25,11 +26,11 @@ struct KeyPair {
         self.certificate = try Certificate.all(in: certificate, name: "\(name).crt")[0]
         do {
             let document = try PEMFile(key).documents(of: .privateKey)[0]
-            self.key = try P256.Signing.PrivateKey(derRepresentation: document.derBytes)
+            self.key = try Certificate.PrivateKey(pemDocument: document)
         } catch {
             throw ToolError("\(name).key is invalid: \(error)")
         }
-        guard Certificate.PublicKey(self.key.publicKey) == self.certificate.publicKey else {
+        guard self.key.publicKey == self.certificate.publicKey else {
             throw ToolError("\(name).key does not belong to \(name).crt")
         }
     }
@@ -40,39 +41,45 @@ struct KeyPair {
     init(authority name: String, extending earlier: KeyPair? = nil, validity: ClosedRange<Int>)
         throws
     {
-        let key = earlier?.key ?? P256.Signing.PrivateKey()
+        let key = earlier?.key ?? Self.newKey()
         try self.init(
             key, subject: earlier?.certificate.subject ?? DistinguishedName { CommonName(name) },
             validity: validity, signer: nil,
             extensions: Certificate.Extensions {
                 Critical(BasicConstraints.isCertificateAuthority(maxPathLength: 0))
                 Critical(KeyUsage(keyCertSign: true, cRLSign: true))
-                SubjectKeyIdentifier(hash: Certificate.PublicKey(key.publicKey))
+                SubjectKeyIdentifier(hash: key.publicKey)
             })
     }
 
     private init(
-        _ key: P256.Signing.PrivateKey, subject: DistinguishedName, validity: ClosedRange<Int>,
+        _ key: Certificate.PrivateKey, subject: DistinguishedName, validity: ClosedRange<Int>,
         signer: KeyPair?, extensions: Certificate.Extensions
     ) throws {
         self.key = key
         let serial: [UInt8] = [.random(in: 1...127)] + (1..<16).map { _ in .random(in: 0...255) }
         certificate = try Certificate(
             version: .v3, serialNumber: Certificate.SerialNumber(bytes: serial),
-            publicKey: Certificate.PublicKey(key.publicKey),
+            publicKey: key.publicKey,
             notValidBefore: Date(timeIntervalSince1970: Double(validity.lowerBound)),
             notValidAfter: Date(timeIntervalSince1970: Double(validity.upperBound)),
             issuer: signer?.certificate.subject ?? subject, subject: subject,
             signatureAlgorithm: .ecdsaWithSHA256, extensions: extensions,
-            issuerPrivateKey: Certificate.PrivateKey(signer?.key ?? key))
+            issuerPrivateKey: signer?.key ?? key)
     }
 
-    /// Creates a new key, and signs its certificate with this CA.
+    /// Returns a key on the curve P-256, with which a server signs much faster than with RSA.
+    static func newKey() -> Certificate.PrivateKey {
+        Certificate.PrivateKey(P256.Signing.PrivateKey())
+    }
+
+    /// Signs the certificate of a key with this CA.
     ///
     /// - Parameter hosts: the names of a server; empty for the certificate of a client.
-    func issue(to name: String, hosts: [String] = [], validity: ClosedRange<Int>) throws -> KeyPair
-    {
-        let key = P256.Signing.PrivateKey()
+    func issue(
+        to name: String, key: Certificate.PrivateKey = newKey(), hosts: [String] = [],
+        validity: ClosedRange<Int>
+    ) throws -> KeyPair {
         let issuer = SubjectKeyIdentifier(hash: certificate.publicKey)
         return try KeyPair(
             key, subject: DistinguishedName { CommonName(name) }, validity: validity, signer: self,
@@ -80,13 +87,14 @@ struct KeyPair {
                 Critical(BasicConstraints.notCertificateAuthority)
                 Critical(KeyUsage(digitalSignature: true))
                 try ExtendedKeyUsage((hosts.isEmpty ? [] : [.serverAuth]) + [.clientAuth])
-                SubjectKeyIdentifier(hash: Certificate.PublicKey(key.publicKey))
+                SubjectKeyIdentifier(hash: key.publicKey)
                 AuthorityKeyIdentifier(keyIdentifier: issuer.keyIdentifier)
                 if !hosts.isEmpty { SubjectAlternativeNames(hosts.map(GeneralName.init(host:))) }
             })
     }
 
-    var keyPEM: [UInt8] { Array((key.pemRepresentation + "\n").utf8) }
+    /// In PKCS #8, which both Java and NSS read.
+    func keyPEM() throws -> [UInt8] { Array((try key.serializeAsPEM().pemString + "\n").utf8) }
 }
 
 extension Certificate {
@@ -101,13 +109,24 @@ extension Certificate {
         }
     }
 
+    /// Returns the certificates of a file; none if it is missing or invalid.
+    static func inFile(_ path: String) throws -> [Certificate] {
+        let files = PosixFileSystem()
+        guard try files.info(path) != nil else { return [] }
+        return (try? all(in: try files.readToEnd(path), name: path)) ?? []
+    }
+
     func pem() throws -> [UInt8] { Array((try serializeAsPEM().pemString + "\n").utf8) }
 
     /// The first and the last second of the validity, in seconds since 1970.
     var start: Int { Int(notValidBefore.timeIntervalSince1970) }
     var end: Int { Int(notValidAfter.timeIntervalSince1970) }
 
-    var serialText: String { serialNumber.bytes.map { String($0, radix: 16, width: 2) }.joined() }
+    var serial: EtcdTLS.SerialNumber { EtcdTLS.SerialNumber(serialNumber.bytes) }
+
+    func hasSigned(_ other: Certificate) -> Bool {
+        publicKey.isValidSignature(other.signature, for: other)
+    }
 
     var commonName: String { subject.first?.first.flatMap { String($0.value) } ?? "" }
 

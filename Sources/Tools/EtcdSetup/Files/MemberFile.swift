@@ -13,21 +13,40 @@ struct MemberFile {
         "peer.crl",
     ]
 
+    /// What the files of all machines have in common. `install` keeps it, to compare the next one.
+    struct Edition {
+        static let fileName: String = "setup.conf"
+        private static let generationKey: String = "SETUP_GENERATION"
+
+        var generation: Int = 0
+        var settings: ClusterSettings = ClusterSettings()
+
+        func bytes() throws -> [UInt8] {
+            let notice = "# A record of setup install. No member reads it.\n"
+            var document = try KeyValueDocument(Array(notice.utf8))
+            try document.set(Self.generationKey, to: String(generation))
+            for (key, value) in settings.values.sorted(by: { $0.key < $1.key }) {
+                try document.set(key, to: value)
+            }
+            return document.bytes
+        }
+    }
+
     let settings: MemberConfiguration
+    let edition: Edition
     let authority: Certificate
     let peerAuthority: Certificate
     let member: KeyPair
     let peer: KeyPair
-    /// The revocation lists with the certificates of removed members and teams. Unlike the deletion
-    /// of a user, they outlast a restore.
+    /// The revocation lists of both CAs. Unlike the deletion of a user, they outlast a restore.
     let revoked: (clients: [UInt8], peers: [UInt8])
 
     /// The TLS files, by the names in `tlsNames`.
     func tlsFiles() throws -> [String: [UInt8]] {
         [
             "ca.crt": try authority.pem(), "peer-ca.crt": try peerAuthority.pem(),
-            "member.key": member.keyPEM, "member.crt": try member.certificate.pem(),
-            "peer.key": peer.keyPEM, "peer.crt": try peer.certificate.pem(),
+            "member.key": try member.keyPEM(), "member.crt": try member.certificate.pem(),
+            "peer.key": try peer.keyPEM(), "peer.crt": try peer.certificate.pem(),
             "client.crl": revoked.clients, "peer.crl": revoked.peers,
         ]
     }
@@ -37,9 +56,24 @@ struct MemberFile {
         for setting in settings.assignments(in: .packaged) {
             try document.set(setting.key, to: setting.value)
         }
-        var files = [Self.settingsName: document.bytes]
+        var files = [Self.settingsName: document.bytes, Edition.fileName: try edition.bytes()]
         for (name, content) in try tlsFiles() { files["tls/\(name)"] = content }
         return TarFile.bytes(of: files, time: member.certificate.start)
+    }
+}
+
+extension MemberFile.Edition {
+    /// - Parameter path: of the file, for errors.
+    init(_ bytes: [UInt8], path: String) throws(ToolError) {
+        var document: KeyValueDocument
+        do {
+            document = try KeyValueDocument(bytes)
+            generation = document.values[Self.generationKey].flatMap { Int($0) } ?? 0
+            try document.remove(Self.generationKey)
+        } catch {
+            throw ToolError("\(path): \(error)")
+        }
+        settings = try ClusterSettings(document.bytes, path: path)
     }
 }
 
@@ -48,7 +82,7 @@ extension MemberFile {
     /// together. No path and no setting of the archive is used as it is.
     init(_ bytes: [UInt8]) throws {
         let files = try TarFile.files(in: bytes)
-        let expected = [Self.settingsName] + Self.tlsNames.map { "tls/\($0)" }
+        let expected = [Self.settingsName, Edition.fileName] + Self.tlsNames.map { "tls/\($0)" }
         if let other = files.keys.sorted().first(where: { !expected.contains($0) }) {
             throw ToolError("it has the unexpected entry \"\(other)\"")
         }
@@ -60,6 +94,7 @@ extension MemberFile {
             try KeyPair(certificate: file("\(name).crt"), key: file("\(name).key"), name: name)
         }
         settings = try MemberConfiguration(KeyValueDocument(file(Self.settingsName)).values)
+        edition = try Edition(files[Edition.fileName] ?? [], path: Edition.fileName)
         authority = try Certificate.all(in: file("tls/ca.crt"), name: "tls/ca.crt")[0]
         peerAuthority = try Certificate.all(in: file("tls/peer-ca.crt"), name: "tls/peer-ca.crt")[0]
         member = try pair("tls/member")
@@ -71,8 +106,7 @@ extension MemberFile {
         let own = settings.own
         let user = member.certificate.commonName.split(separator: "~").prefix(2)
         let areSigned = [(member, authority), (peer, peerAuthority)].allSatisfy { pair, signer in
-            signer.publicKey.isValidSignature(pair.certificate.signature, for: pair.certificate)
-                && signer.publicKey.isValidSignature(signer.signature, for: signer)
+            signer.hasSigned(pair.certificate) && signer.hasSigned(signer)
                 && pair.certificate.isValid(for: own.address)
         }
         guard areSigned, authority.publicKey != peerAuthority.publicKey,

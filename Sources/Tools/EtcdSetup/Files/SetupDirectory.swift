@@ -1,8 +1,8 @@
 //  The directory of `setup init`: the CAs, the record, and the files for machines and clients.
 
 import EtcdConfig
+import EtcdTLS
 import EtcdToolSupport
-import FoundationEssentials
 import RuntimeCore
 import RuntimePosix
 import X509
@@ -21,12 +21,19 @@ final class SetupDirectory {
     var record: SetupRecord
     private(set) var authority: KeyPair
     private(set) var peerAuthority: KeyPair
-    private let now: Int = CivilDate(SystemClock().now().wall).unixSeconds
+    let surroundings: Surroundings
+    private var settings: ClusterSettings = ClusterSettings()
+    /// The configuration that a new member gets; `nil` while the directory is being created.
+    private(set) var memberConfig: ServerConfig?
     private let lock: DirectoryLock
     private var changes: FileSet = FileSet()
 
+    var now: Int { surroundings.now }
+    var settingsPath: String { "\(shown)/\(ClusterSettings.fileName)" }
+
     /// Opens the directory of an existing cluster.
-    init(_ given: String) throws {
+    init(_ given: String, in surroundings: Surroundings = Surroundings()) throws {
+        self.surroundings = surroundings
         let files = PosixFileSystem()
         guard try files.info("\(given)/\(Self.recordName)") != nil,
             try files.info("\(given)/\(Self.unfinishedName)") == nil
@@ -40,23 +47,24 @@ final class SetupDirectory {
         shown = given
         self.path = path
         lock = try Self.claim(path)
-        let text = String(file: try files.readToEnd("\(path)/\(Self.recordName)"))
-        guard let record = try? JSONDecoder().decode(SetupRecord.self, from: Data(text.utf8)),
-            record.format == SetupRecord.currentFormat, !record.members.isEmpty,
-            record.members.allSatisfy({ $0.place.isValid }),
-            record.teams.allSatisfy({ (try? MemberPlace.name($0.name)) != nil })
-        else {
-            throw ToolError(
-                "\(given)/\(Self.recordName) is invalid, or from a newer release; take it from "
-                    + "your copy of the directory")
-        }
-        self.record = record
+        record = try SetupRecord(
+            files.readToEnd("\(path)/\(Self.recordName)"), path: "\(given)/\(Self.recordName)")
         authority = try pair("ca")
         peerAuthority = try pair("peer-ca")
+        settings = try ClusterSettings(content(of: ClusterSettings.fileName), path: settingsPath)
+        memberConfig = try settings.config(
+            of: configuration(of: record.members[0].place), path: settingsPath)
+        for (place, team) in record.teams.enumerated() {
+            let edited = ClientVariables.editedPassword(
+                in: try content(of: "\(team.name).env"), user: team.user, known: team.password)
+            if let edited { record.teams[place].changePassword(to: edited) }
+        }
     }
 
     /// Claims a new or empty directory, and creates the CAs in memory.
-    private init(creating given: String) throws {
+    private init(creating given: String, in surroundings: Surroundings) throws {
+        self.surroundings = surroundings
+        let now = surroundings.now
         let files = PosixFileSystem()
         _ = try Self.absolute(given)
         try files.createDirectory(given, permissions: 0o700)
@@ -85,8 +93,10 @@ final class SetupDirectory {
     private static let unfinishedText: [UInt8] = Array("Run etcd-swift setup init again.\n".utf8)
 
     /// Creates the directory with all files of a new cluster.
-    static func create(_ given: String, members: [MemberPlace]) throws -> SetupDirectory {
-        let directory = try SetupDirectory(creating: given)
+    static func create(
+        _ given: String, members: [MemberPlace], in surroundings: Surroundings = Surroundings()
+    ) throws -> SetupDirectory {
+        let directory = try SetupDirectory(creating: given, in: surroundings)
         let marker = "\(directory.path)/\(unfinishedName)"
         directory.changes.add(marker, unfinishedText)
         // These are from an interrupted run, which had other CAs.
@@ -97,8 +107,8 @@ final class SetupDirectory {
         }
         try directory.add(directory.authority, as: "ca")
         try directory.add(directory.peerAuthority, as: "peer-ca")
-        try directory.issueToMembers()
         try directory.issueToAdministrator()
+        try directory.issueToMembers()
         try directory.commit()
         directory.changes.delete(marker)
         try directory.changes.commit()
@@ -123,18 +133,26 @@ final class SetupDirectory {
 
     // MARK: Certificates
 
-    /// Makes a new file for each machine, with the current list of members.
+    private func configuration(of place: MemberPlace) -> MemberConfiguration {
+        MemberConfiguration(own: place, members: record.members.map(\.place), token: record.token)
+    }
+
+    /// Makes a new file for each machine, with the current members, settings and revocations.
+    ///
+    /// Its certificates end with the first one of a client, so that the members warn of that date
+    /// even if the client is rarely used.
     func issueToMembers() throws {
-        let validity = try validity()
-        func list(of signer: KeyPair, forPeers: Bool) throws -> [UInt8] {
-            let retired = record.issued.filter {
-                ($0.kind == .peer) == forPeers && record.retiredUsers.contains($0.user)
-            }
-            return try signer.revocationList(
-                of: retired.map(\.serialBytes), at: validity.lowerBound)
+        let full = try validity()
+        let ends = record.clientCertificates.map(\.end).filter { $0 > now + KeyPair.daySeconds }
+        let validity = full.lowerBound...min(ends.min() ?? .max, full.upperBound)
+        record.generation = max(now, record.generation + 1)
+        let edition = MemberFile.Edition(generation: record.generation, settings: settings)
+        func list(of signer: KeyPair, _ serials: [SerialNumber]) throws -> [UInt8] {
+            try signer.revocationList(of: serials, number: edition.generation, validity: full)
         }
         let revoked = try (
-            list(of: authority, forPeers: false), list(of: peerAuthority, forPeers: true)
+            list(of: authority, record.revoked.clients),
+            list(of: peerAuthority, record.revoked.peers)
         )
         for member in record.members {
             let place = member.place
@@ -142,8 +160,7 @@ final class SetupDirectory {
                 place.hosts
                 + ["127.0.0.1", "::1", "localhost"].filter { !place.hosts.contains($0) }
             let file = MemberFile(
-                settings: MemberConfiguration(
-                    own: place, members: record.members.map(\.place), token: record.token),
+                settings: configuration(of: place), edition: edition,
                 authority: authority.certificate, peerAuthority: peerAuthority.certificate,
                 member: try authority.issue(to: member.user, hosts: hosts, validity: validity),
                 peer: try peerAuthority.issue(to: place.name, hosts: hosts, validity: validity),
@@ -159,13 +176,14 @@ final class SetupDirectory {
     func issue(to team: SetupRecord.Team) throws { try issue(.team, team.name, user: team.user) }
 
     private func issue(_ kind: SetupRecord.Issued.Kind, _ holder: String, user: String) throws {
-        let pair = try authority.issue(to: user, validity: validity())
+        let validity = try validity()
+        let pair = try authority.issue(
+            to: user, key: surroundings.makeClientKey(), validity: validity)
         note(pair, kind, holder, user: user)
         try add(pair, as: holder)
     }
 
-    /// Returns the validity of a new certificate. It ends after all earlier ones, so that `install`
-    /// can tell the newer file even if a clock was wrong.
+    /// Returns the validity of a new certificate.
     ///
     /// A CA that would expire within a year after it gets a new certificate for the same key.
     private func validity() throws -> ClosedRange<Int> {
@@ -174,7 +192,7 @@ final class SetupDirectory {
                 "the clock of this machine shows \(CivilDate(unixSeconds: now).text()), which is "
                     + "before the creation of the CA; correct the clock")
         }
-        let end = max(now + Self.lifetime, committedEnd + 1)
+        let end = now + Self.lifetime
         if min(authority.certificate.end, peerAuthority.certificate.end) < end + Self.lifetime {
             let span = authority.certificate.start...end + Self.authorityLifetime
             authority = try KeyPair(authority: "", extending: authority, validity: span)
@@ -185,21 +203,18 @@ final class SetupDirectory {
         return now - KeyPair.leadSeconds...end
     }
 
-    /// When the last certificate expires that existed before this command.
-    private lazy var committedEnd: Int = record.issued.map(\.end).max() ?? 0
-
     private func note(
         _ pair: KeyPair, _ kind: SetupRecord.Issued.Kind, _ holder: String, user: String
     ) {
         record.issued.removeAll { $0.end < now && $0.kind == kind && $0.holder == holder }
         record.issued.append(
             SetupRecord.Issued(
-                kind: kind, holder: holder, user: user, serial: pair.certificate.serialText,
+                kind: kind, holder: holder, user: user, serial: pair.certificate.serial,
                 end: pair.certificate.end))
     }
 
     private func add(_ pair: KeyPair, as name: String) throws {
-        changes.add("\(path)/\(name).key", pair.keyPEM)
+        changes.add("\(path)/\(name).key", try pair.keyPEM())
         changes.add("\(path)/\(name).crt", try pair.certificate.pem(), mode: 0o644)
     }
 
@@ -207,33 +222,29 @@ final class SetupDirectory {
 
     func has(_ name: String) -> Bool { (try? PosixFileSystem().info("\(path)/\(name)")) != nil }
 
+    /// Returns no bytes for a file that is missing.
+    private func content(of name: String) throws -> [UInt8] {
+        has(name) ? try PosixFileSystem().readToEnd("\(path)/\(name)") : []
+    }
+
     func delete(_ names: [String]) { for name in names { changes.delete("\(path)/\(name)") } }
 
     /// Writes the record, the new files, and the `.env` files with the current endpoints.
     func commit() throws {
         addVariables(of: "admin", user: nil)
         for team in record.teams where team.hasCertificate {
-            addVariables(of: team.name, user: "\(team.user):\(team.password)")
+            addVariables(of: team.name, user: team.password.map { "\(team.user):\($0)" })
         }
-        let encoder = JSONEncoder()
-        encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
-        changes.add("\(path)/\(Self.recordName)", Array(try encoder.encode(record)) + "\n".utf8)
+        if !has(ClusterSettings.fileName) {
+            changes.add("\(path)/\(ClusterSettings.fileName)", Array(ClusterSettings.template.utf8))
+        }
+        changes.add("\(path)/\(Self.recordName)", try record.bytes())
         try changes.commit(owner: FileSet.Owner(heirOf: path))
     }
 
-    /// Adds a file that both a shell and systemd's `EnvironmentFile=` can read. systemd ignores the
-    /// lines without `=`.
     private func addVariables(of holder: String, user: String?) {
-        var variables = [
-            ("API", "3"), ("ENDPOINTS", record.endpoints.joined(separator: ",")),
-            ("CACERT", "\(path)/ca.crt"), ("CERT", "\(path)/\(holder).crt"),
-            ("KEY", "\(path)/\(holder).key"),
-        ]
-        if let user { variables.append(("USER", user)) }
-        let lines =
-            ["unset ETCDCTL_USER ETCDCTL_PASSWORD"]
-            + variables.map { "ETCDCTL_\($0)=\($1.shellWord)" }
-            + ["export " + variables.map { "ETCDCTL_\($0.0)" }.joined(separator: " ")]
-        changes.add("\(path)/\(holder).env", Array((lines.joined(separator: "\n") + "\n").utf8))
+        let text = ClientVariables.text(
+            endpoints: record.endpoints, directory: path, holder: holder, user: user)
+        changes.add("\(path)/\(holder).env", Array(text.utf8))
     }
 }

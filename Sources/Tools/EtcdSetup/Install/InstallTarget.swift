@@ -57,6 +57,9 @@ struct InstallTarget {
         service == nil ? owner : owner.map { FileSet.Owner(user: 0, group: $0.group) }
     }
 
+    /// Returns the absolute path that the member means by `path`.
+    func resolve(_ path: String) -> String { service?.resolve(path) ?? path }
+
     func createTLSDirectory() throws {
         let files = PosixFileSystem()
         try files.createDirectory(parentPath(of: paths.tls), permissions: 0o755)

@@ -13,13 +13,6 @@ import RuntimePosix
 import X509
 
 struct Installation {
-    /// Settings that would open a new member to others, or keep it out of its cluster.
-    private static let conflicts: [String] = [
-        "ETCD_CONFIG_FILE", "ETCD_ENABLE_V2", "ETCD_LISTEN_CLIENT_HTTP_URLS",
-        "ETCD_FORCE_NEW_CLUSTER",
-        "ETCD_PROXY", "ETCD_CLIENT_CERT_FILE", "ETCD_PEER_CLIENT_CERT_FILE",
-    ]
-
     private let program: String
     private let fileName: String
     private let file: MemberFile
@@ -56,13 +49,15 @@ struct Installation {
         defer { withExtendedLifetime(lock) {} }
         if target.service != nil { try ServiceControl.checkVolumes() }
         let data = DataDirectory(
-            root: resolve(before["ETCD_DATA_DIR"] ?? target.paths.data),
-            walDirectory: resolve(before["ETCD_WAL_DIR"] ?? ""))
+            root: target.resolve(before["ETCD_DATA_DIR"] ?? target.paths.data),
+            walDirectory: target.resolve(before["ETCD_WAL_DIR"] ?? ""))
         let hasData = try [data.wal, data.snapshots].contains {
             try files.info($0) != nil && !files.list($0).isEmpty
         }
         let trusted =
-            try before["ETCD_PEER_TRUSTED_CA_FILE"].map { try certificates(resolve($0)) } ?? []
+            try before["ETCD_PEER_TRUSTED_CA_FILE"].map {
+                try Certificate.inFile(target.resolve($0))
+            } ?? []
         let isSameCluster = trusted.contains { $0.publicKey == file.peerAuthority.publicKey }
         let isUpdate =
             isSameCluster && before["ETCD_NAME"] == own.name
@@ -70,7 +65,9 @@ struct Installation {
         if hasData, !isUpdate { try checkIdentity(of: data, hasAuthority: !trusted.isEmpty) }
         if target.service != nil { try checkAddress() }
         try isUpdate ? checkUpdate() : checkConflicts()
-        try write(isUpdate: isUpdate)
+        let plan = try InstallPlan(
+            file, name: fileName, to: target, before: before, isUpdate: isUpdate)
+        try write(plan)
         let certificate = file.member.certificate
         let end = CivilDate(unixSeconds: certificate.end).text()
         ToolOutput.write("installed \(own.name), with certificates until \(end)\n")
@@ -80,23 +77,22 @@ struct Installation {
                 "warning: this machine's clock is at least \(lag / 60) min behind the one that "
                     + "made \(fileName.printable); synchronize the clocks\n")
         }
+        let changed = isUpdate ? plan.changedSettings.joined(separator: ", ") : ""
+        if !changed.isEmpty { ToolOutput.write("changed these settings: \(changed)\n") }
+        let restartAdvice = "RESTART the member to apply the settings, while all others are healthy"
         guard target.service != nil else {
-            return ToolOutput.write(startAdvice(place, isUpdate: isUpdate))
+            ToolOutput.write(startAdvice(place, isUpdate: isUpdate))
+            return ToolOutput.write(changed.isEmpty ? "" : "if it runs, \(restartAdvice)\n")
         }
         // A member with data needs no new list of members, but one that waits to bootstrap does.
         let restarts =
             try !isUpdate || !hasData && target.variables().filter { !$0.value.isEmpty } != before
         let promotes = (try? GoSyntax.bool(before["ETCD_AUTO_PROMOTE_LEARNERS"] ?? "true")) ?? true
-        try await ServiceControl(file: file, staysLearner: !promotes).apply(restarts: restarts)
+        let control = ServiceControl(file: file, staysLearner: !promotes)
+        if try await !control.apply(restarts: restarts), !changed.isEmpty {
+            ToolOutput.write("\(restartAdvice): systemctl restart etcd-swift\n")
+        }
         ToolOutput.write("delete \(fileName.printable), which has the keys of this member\n")
-    }
-
-    private func resolve(_ path: String) -> String { target.service?.resolve(path) ?? path }
-
-    /// Returns the certificates of a file; none if it is missing or invalid.
-    private func certificates(_ path: String) throws -> [Certificate] {
-        guard try files.info(path) != nil else { return [] }
-        return (try? Certificate.all(in: try files.readToEnd(path), name: path)) ?? []
     }
 
     // MARK: Checks
@@ -138,19 +134,11 @@ struct Installation {
     }
 
     private func checkConflicts() throws(ToolError) {
-        for key in Self.conflicts where !["false", "off"].contains(before[key] ?? "off") {
-            throw ToolError(
-                "the member has the setting \(key); delete it, and run this command again")
-        }
+        guard let key = ClusterSettings.conflict(in: before) else { return }
+        throw ToolError("the member has the setting \(key); delete it, and run this command again")
     }
 
     private func checkUpdate() throws {
-        let installed = try certificates("\(target.paths.tls)/member.crt").first
-        if let installed, installed.end > file.member.certificate.end,
-            file.authority.publicKey.isValidSignature(installed.signature, for: installed)
-        {
-            throw ToolError("\(fileName) is older than the file that is installed; copy it again")
-        }
         guard target.service != nil else { return }
         // A running member would go on with the old value.
         for setting in file.settings.assignments(in: target.paths)
@@ -164,43 +152,14 @@ struct Installation {
     // MARK: Files
 
     /// Replaces the files, and takes that back unless `config check` passes with them.
-    private func write(isUpdate: Bool) throws {
-        var document = try target.document()
-        let written = file.settings.assignments(in: target.paths).filter { setting in
-            switch setting.occasion {
-            case .always: true
-            case .withoutJoin: !isUpdate || before["ETCD_JOIN"] == nil
-            case .firstInstallation: !isUpdate
-            case .ifMissing: !isUpdate && before[setting.key] == nil
-            }
-        }
-        for setting in written { try document.set(setting.key, to: setting.value) }
+    private func write(_ plan: InstallPlan) throws {
         try target.createTLSDirectory()
-        var changes = FileSet()
-        let contents = try file.tlsFiles()
-        for name in MemberFile.tlsNames {
-            let path = "\(target.paths.tls)/\(name)"
-            var content = contents[name] ?? []
-            if name.hasSuffix(".key") {
-                changes.add(path, content, owner: target.owner)
-                continue
-            }
-            // The operator may have added CAs, which clients depend on.
-            let keys = [file.authority.publicKey, file.peerAuthority.publicKey]
-            let present = isUpdate && name.hasSuffix("ca.crt") ? try certificates(path) : []
-            for other in present where !keys.contains(other.publicKey) {
-                content += try other.pem()
-            }
-            changes.add(path, content, mode: 0o640, owner: target.publicOwner)
-        }
-        changes.add(
-            files.resolved(target.settingsFile) ?? target.settingsFile, document.bytes, mode: 0o640,
-            owner: target.publicOwner)
+        var changes = plan.changes
         var undo = try changes.inverse()
         do {
             try changes.commit()
             let effective = try target.variables()
-            if let setting = written.first(where: { effective[$0.key] != $0.value }) {
+            if let setting = plan.written.first(where: { $1 != nil && effective[$0] != $1 }) {
                 throw ToolError("the unit overrides \(setting.key); see systemctl cat etcd-swift")
             }
             let check = ShellCommand([

@@ -37,18 +37,22 @@ struct ServiceControl {
     }
 
     /// Enables the service, and starts it unless it runs. Throws if the member fails.
-    func apply(restarts: Bool) async throws {
+    ///
+    /// - Returns: whether it has started the member.
+    func apply(restarts: Bool) async throws -> Bool {
         try systemctl("enable")
         let (state, _) = try status()
         if state == "running", !restarts {
             try systemctl("reload")
-            return try await confirmRenewal()
+            try await confirmRenewal()
+            return false
         }
         // Otherwise an old failure would look like the result, and systemd might limit the starts.
         if restarts || state == "auto-restart" { try systemctl("stop") }
         _ = try? systemctl("reset-failed")
         try systemctl("start", "--no-block")
         try await awaitStart()
+        return true
     }
 
     /// - Parameter name: the name of this member's files for the port that it calls.
@@ -61,9 +65,9 @@ struct ServiceControl {
         return options
     }
 
-    /// Returns when the certificate expires that a port presents; `nil` if it does not respond.
-    private func presentedEnd(at url: String, as name: String) async -> Int? {
-        await CertificateList.presentedEnd(at: url, options(as: name))
+    /// Returns the serial number of the certificate at a port; `nil` if it does not respond.
+    private func presentedSerial(at url: String, as name: String) async -> SerialNumber? {
+        await CertificateList.presentedSerial(at: url, options(as: name))
     }
 
     /// Returns why the member does not serve reads yet, as while it is a learner; `nil` if it does.
@@ -87,7 +91,7 @@ struct ServiceControl {
         for (url, name, pair) in [
             (own.clientURL, "member", file.member), (own.peerURL, "peer", file.peer),
         ]
-        where await presentedEnd(at: url, as: name) != pair.certificate.end {
+        where await presentedSerial(at: url, as: name) != pair.certificate.serial {
             throw ToolError(
                 "\(url) does not present the new certificate; see journalctl -u \(Self.name)")
         }
@@ -140,7 +144,7 @@ struct ServiceControl {
     private func absentPeers() async -> String? {
         var absent: [String] = []
         for peer in file.settings.members where peer != file.settings.own {
-            guard await presentedEnd(at: peer.peerURL, as: "peer") == nil else { continue }
+            guard await presentedSerial(at: peer.peerURL, as: "peer") == nil else { continue }
             absent.append("\(peer.name) at \(peer.address)")
         }
         return absent.isEmpty ? nil : absent.joined(separator: ", ")

@@ -43,7 +43,8 @@ final class LastChecks {
         conditions.store = ("file:///backups", "file:///backups", member.id.rawValue)
         if cluster.plan.mutation == .skipsAuthSetup, member.number == 0 { return conditions }
         conditions.hasRootPassword = credentials == .password
-        if credentials == .certificate { conditions.setupUser = member.name }
+        conditions.requiresAuth = credentials == .certificate
+        if credentials == .certificate { conditions.memberUser = member.name }
         return conditions
     }
 

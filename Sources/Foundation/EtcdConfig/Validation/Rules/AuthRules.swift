@@ -16,6 +16,17 @@ struct AuthRules {
     let settings: Settings
     let findings: ConfigDiagnostics
 
+    /// Reports a member that would enable authentication, although nobody could then be root.
+    func checkAdministrator(_ config: ServerConfig) {
+        guard config.requiresAuth == true, config.rootPassword == nil,
+            !config.clientTLS.clientCertAuth
+        else { return }
+        findings.error(
+            "require-auth",
+            "--require-auth needs --client-cert-auth or \(RootPasswordSource.variable), because "
+                + "otherwise nobody could act as root")
+    }
+
     /// Parses `--auth-token`. It rejects the same values as etcd, with etcd's message followed by
     /// the reason.
     func tokens() -> ServerConfig.AuthTokens {

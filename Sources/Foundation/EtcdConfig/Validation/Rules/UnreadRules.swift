@@ -142,6 +142,7 @@ struct UnreadRules {
             let new = Set(meant.urls(name).map(\.scheme.isSecure))
             return old.contains(false) && new.contains(true) && old != new
         case "host-whitelist": return isMissing && value.text != "*"
+        case "require-auth": return value == .flag(true)
         case "console": return value.text == "off"
         case "enable-v2": return value == .flag(false)
         case "audit-log", "backup-url": return isMissing

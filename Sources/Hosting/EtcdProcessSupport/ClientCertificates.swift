@@ -1,0 +1,107 @@
+//  The certificates that clients use, so that the member can warn before one of them expires.
+
+import EtcdConfig
+import EtcdTLS
+
+/// A certificate is in use while it has a connection, and for a week after that, because a job may
+/// run only now and then. Its use ends sooner if its holder has moved to a newer certificate.
+///
+/// All times are in seconds since 1970.
+struct ClientCertificates {
+    static let entriesMax: Int = 1_000
+    private static let day: Int = 86_400
+    private static let memory: Int = 8 * day
+    /// How long a certificate counts if it was used beside a newer one, as by a forgotten machine.
+    private static let overlap: Int = day + 3_600
+    /// Programs renew certificates that are this short, and they would always be due.
+    private static let lifetimeMin: Int = 7 * day
+    /// Programs renew these, too, but keep their connections. So only new connections count.
+    private static let renewedLifetimeMax: Int = 100 * day
+
+    private struct Use {
+        var connections: Int = 0
+        var last: Int = 0
+        var hasSuccessor: Bool = false
+        /// Whether it has made a connection after the last one of its successor.
+        var isBesideSuccessor: Bool = false
+    }
+
+    /// By the name of the holder.
+    private var uses: [String: [CertificateSummary: Use]] = [:]
+    private var count: Int = 0
+    /// While the table is full, a certificate must expire before this time to get a place.
+    private var latestEnd: Int = .max
+
+    /// Notes a new connection. Returns whether its certificate is new in the table.
+    mutating func open(_ certificate: CertificateSummary, now: Int) -> Bool {
+        // Each member watches its own certificates.
+        guard certificate.lifetime > Self.lifetimeMin,
+            !certificate.name.hasPrefix(SetupUser.memberPrefix)
+        else { return false }
+        let name = certificate.name
+        let isNew = uses[name]?[certificate] == nil
+        if isNew { meet(certificate) }
+        guard !isNew || makeRoom(for: certificate) else { return false }
+        var use = uses[name]?[certificate] ?? Use()
+        if isNew {
+            use.hasSuccessor =
+                uses[name]?.keys.contains { $0.notAfter > certificate.notAfter } == true
+            count += 1
+        }
+        use.isBesideSuccessor = use.hasSuccessor
+        use.connections += 1
+        use.last = now
+        uses[name, default: [:]][certificate] = use
+        return isNew
+    }
+
+    mutating func close(_ certificate: CertificateSummary, now: Int) {
+        guard var use = uses[certificate.name]?[certificate], use.connections > 0 else { return }
+        use.connections -= 1
+        if certificate.lifetime > Self.renewedLifetimeMax { use.last = now }
+        uses[certificate.name]?[certificate] = use
+    }
+
+    /// Forgets the certificates that are not in use any more, and returns the others, the first to
+    /// expire first.
+    mutating func inUse(now: Int) -> [CertificateSummary] {
+        uses = uses.mapValues { group in
+            group.filter { certificate, use in
+                if use.connections > 0, certificate.lifetime > Self.renewedLifetimeMax {
+                    return true
+                }
+                guard use.hasSuccessor else { return now - use.last < Self.memory }
+                return use.isBesideSuccessor && now - use.last < Self.overlap
+            }
+        }.filter { !$0.value.isEmpty }
+        let all = uses.values.flatMap(\.keys)
+        count = all.count
+        return all.sorted { ($0.notAfter, $0.serial) < ($1.notAfter, $1.serial) }
+    }
+
+    private mutating func meet(_ successor: CertificateSummary) {
+        for older in uses[successor.name]?.keys.filter({ $0.notAfter < successor.notAfter }) ?? [] {
+            uses[successor.name]?[older]?.hasSuccessor = true
+        }
+    }
+
+    private mutating func makeRoom(for certificate: CertificateSummary) -> Bool {
+        guard count >= Self.entriesMax else {
+            latestEnd = .max
+            return true
+        }
+        guard certificate.notAfter < latestEnd,
+            let latest = uses.values.flatMap(\.keys).max(by: { $0.notAfter < $1.notAfter })
+        else { return false }
+        latestEnd = latest.notAfter
+        guard certificate.notAfter < latestEnd else { return false }
+        uses[latest.name]?[latest] = nil
+        if uses[latest.name]?.isEmpty == true { uses[latest.name] = nil }
+        count -= 1
+        return true
+    }
+}
+
+extension CertificateSummary {
+    fileprivate var lifetime: Int { notAfter - notBefore }
+}
