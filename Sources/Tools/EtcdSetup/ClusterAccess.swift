@@ -100,20 +100,22 @@ struct ClusterAccess {
     }
 
     /// Throws if a newer copy of the directory has given `base` a new user. The evidence is a user
-    /// with such a name and its role, while the one that this copy knows is gone.
+    /// with a later number and its role, while the one that this copy knows is gone.
     func checkCopy(about base: String) async throws {
         let users = try await users()
         let current = record.teams.map(\.user) + record.members.map(\.user)
         let known = current + record.retiredUsers
+        func number(_ user: String, of first: String) -> Int? {
+            user == first
+                ? 1 : user.hasPrefix(first + "~") ? Int(user.dropFirst(first.count + 1)) : nil
+        }
         for user in users where !known.contains(user) {
-            guard let match = user.wholeMatch(of: /(.+)~(\d+)/), Int(match.2) ?? 0 > 1 else {
-                continue
-            }
+            guard let match = user.wholeMatch(of: /(.+)~(\d+)/) else { continue }
             let first = String(match.1)
             let role = first.hasPrefix(SetupUser.memberPrefix) ? Self.root : first
-            guard known.contains(first),
-                !current.contains(where: { ($0 + "~").hasPrefix(first + "~") && users.contains($0) }
-                ),
+            guard let last = known.compactMap({ number($0, of: first) }).max(),
+                Int(match.2) ?? 0 > last,
+                !current.contains(where: { number($0, of: first) != nil && users.contains($0) }),
                 try await call(AuthUserGetRequest(name: user)).roles == [role]
             else { continue }
             let message =
@@ -230,7 +232,8 @@ struct ClusterAccess {
         directory.record.teams[place].changePassword(to: nil)
         report(
             "root has changed the password of \(user), which stays; \(team.name).env has none "
-                + "until you add ETCDCTL_USER=\(user):PASSWORD")
+                + "until you add the line ETCDCTL_USER=\(user):PASSWORD, and run this command again"
+        )
     }
 
     /// Throws unless authentication is enabled.

@@ -121,10 +121,15 @@ struct TeamTask {
         let machines = MachineFiles(directory: directory)
         let old = directory.record.teams[place].user
         let readings = await directory.readings()
+        var furtherRoles: [String] = []
         try await ClusterAccess.run(directory) { cluster in
             if directory.record.teams[place].user == old {
                 try await cluster.checkCopy(about: name)
                 let taken = try await cluster.users()
+                if taken.contains(old) {
+                    furtherRoles = try await cluster.call(AuthUserGetRequest(name: old)).roles
+                        .filter { $0 != name }
+                }
                 directory.record.retire(old)
                 directory.record.teams[place] = SetupRecord.Team(
                     name: name, user: directory.record.newUser(name, taken: taken),
@@ -139,6 +144,10 @@ struct TeamTask {
                         + "setup team, and install the new .tar files")
             }
             try await cluster.setUser(ofTeam: place, isNew: true)
+            let user = directory.record.teams[place].user
+            for role in furtherRoles {
+                try await cluster.call(AuthUserGrantRoleRequest(user: user, role: role))
+            }
         }
         write(
             "the old files of \(name) are locked out; its user is now "

@@ -1009,6 +1009,7 @@ def test_deleted_volume_with_tls_and_users(node, certificates):
         assert done.returncode != 0
         return re.search("user name is empty|permission denied", done.stderr)
     harness.eventually(is_refused, 60, "the refusal of a client without the password")
+    assert node.pods[0].run("etcdctl", "lease", "grant", "60").returncode != 0
     assert not any(password_of(node) in container.log() for container in node.containers)
 
 

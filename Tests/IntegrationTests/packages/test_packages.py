@@ -290,7 +290,13 @@ def test_lifecycle_of_a_package(root, deb, newer_deb):
     assert root.run("stat", "-c", "%U", f"{DATA}/member/snap/db").stdout == "etcd-swift\n"
     root.run("find", DATA, "-mindepth", "1", "-delete", check=True)
     install(root, deb)
-    root.run("dpkg", "-P", "etcd-swift", check=True)
+    # It says that the key of a member stays, and the key keeps its owner.
+    root.run("install", "-D", "-o", "etcd-swift", "/dev/null", "/etc/etcd-swift/tls/member.key", check=True)
+    printed = root.run("dpkg", "-P", "etcd-swift", check=True).stdout
+    assert root.run("stat", "-c", "%U", "/etc/etcd-swift/tls/member.key").stdout == "etcd-swift\n"
+    root.run("sh", "-c", re.search("Delete them with: (.*)", printed)[1], check=True)
+    install(root, deb)
+    assert "Keeping" not in root.run("dpkg", "-P", "etcd-swift", check=True).stdout
     assert "etcd-swift" not in root.file("/etc/passwd").read_text()
     left = sorted(f for f in root.files() - before if "etcd-swift" in f)
     assert left == []
@@ -421,7 +427,7 @@ def test_lifecycle_of_an_rpm(root, tmp_path_factory):
                        "a restart by the upgrade")
     assert_recovered([Remote(root.leader)], {})
     assert "ProtectClock=yes" in root.run("systemctl", "show", "etcd-swift").stdout
-    root.run("rpm", "-e", "etcd-swift", check=True)
+    assert "rm -r /etc/etcd-swift" in root.run("rpm", "-e", "etcd-swift", check=True).stdout
     assert not service.is_active()
     assert root.file(DATA + "/member").is_dir()
     assert not root.file("/usr/lib/systemd/system/etcd-swift.service.d").exists()

@@ -87,6 +87,19 @@ def test_life_of_a_secure_cluster(site):
     # systemd reads the team's file, too.
     assert "OK" in first.shell("systemd-run -P -p EnvironmentFile=/root/prod/pay.env etcdctl put /services/pay/a 1")
     writes = {"/services/pay/a": "1"}
+    # The tools find the member's settings.
+    clean = "env -i PATH=$PATH etcd-swift"
+    assert "is healthy" in members[1].shell(f"{clean} healthcheck")
+    assert "linearizable read succeeds through infra0, infra1, infra2" in members[1].shell(f"{clean} diagnose")
+    for tool in ("healthcheck", "diagnose"):
+        assert "run this command as root" in members[1].attempt(f"runuser -u nobody -- {clean} {tool}").stderr
+
+    first.do("setup-settings")
+    for each in members:
+        assert "systemctl restart etcd-swift" in site.install(each)
+        each.shell("systemctl restart etcd-swift")
+    assert "warning" not in first.shell("etcd-swift setup list prod 2>&1")
+    first.do("setup-lost")
 
     site.assert_refused(members[1], "infra2", "has the data of infra1")
     members[1].shell(f"""echo 'ETCD_LEADER_PRIORITY="5"' >> {CONF}""")
@@ -112,6 +125,7 @@ def test_life_of_a_secure_cluster(site):
     for each in members[:2]:
         assert "was not restarted" in site.install(each)
     assert_cluster_recovered(members, writes)
+    assert "ETCD_QUOTA_BACKEND_BYTES=\"4294967296\"" in members[2].file(CONF).read_text()
 
     # A member with a corrupted WAL rejoins under a new ID.
     members[1].shell(f"""systemctl stop etcd-swift

@@ -254,7 +254,9 @@ def test_member_stays_ready_with_an_expired_certificate(pki, tmp_path, closing):
             return response.status
         eventually(lambda: status() == 200, harness.READY_SECONDS, "readiness")
         pki.server.install(Files(tmp_path, "next", Issued("server", -1, pki.root)))
-        assert exported(member) == expected(client=[pki.server, pki.ca])
+        used = pki.client.certificates[0]
+        assert exported(member) == expected(client=[pki.server, pki.ca]) + [
+            ("client", "use by a client", used.serial.to_bytes(8).lstrip(b"\0").hex(), used.serial, used.not_after)]
         assert curl(f"{member.secure}/readyz", ca=pki.ca.cert, pair=pki.client)[0] is None
         eventually(lambda: status() == 200, harness.READY_SECONDS, "readiness on the open connection")
     eventually(lambda: member.request("GET", "/readyz").status == 200, harness.READY_SECONDS, "readiness")

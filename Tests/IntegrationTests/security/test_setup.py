@@ -5,7 +5,6 @@ import base64
 import json
 import os
 import shutil
-import socket
 import ssl
 import stat
 import threading
@@ -16,90 +15,9 @@ import pytest
 import documents
 import harness
 import v3_reference
-from recovery import assert_recovered
-from v3_client import grpc
+from setup_site import DENIED, Site, snapshot
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no command setup")
-
-
-def snapshot(directory):
-    """Returns the files, without those that a running member writes."""
-    return {path: path.read_bytes() for path in directory.rglob("*")
-            if path.is_file() and not {"data", "log"} & set(path.relative_to(directory).parts)}
-
-
-class Site:
-    """The directory of a cluster, and a directory for each of its members."""
-
-    def __init__(self, top, count=3):
-        self.top, self.directory, self.members = top, top / "it's prod", {}
-        self.network = f"127.{harness.UNSEEDED.randrange(2, 255)}.{harness.UNSEEDED.randrange(256)}"
-        self.setup("init", self.directory, *(f"m{n}={self.address(n)}" for n in range(count)))
-
-    def address(self, number):
-        return f"{self.network}.{number + 1}"
-
-    def setup(self, *words, error=None):
-        done = harness.run([harness.OURS, "setup", *map(str, words)])
-        assert done.returncode == bool(error) and (error or "") in done.stderr, done
-        return done.stdout
-
-    def install(self, number, file=None, error=None):
-        return self.setup("install", file or self.directory / f"m{number}.tar", "--to", self.top / f"m{number}",
-                          error=error)
-
-    def start(self, number, binary=None, flags=()):
-        name, address = f"m{number}", self.address(number)
-        for port in (2379, 2380, 2381):
-            try:
-                socket.create_server((address, port)).close()
-            except OSError:
-                pytest.skip(f"the port {port} is in use on all addresses")
-        member = self.members[number] = harness.Member(
-            name, binary, str(self.top / name), f"https://{address}:2379", f"https://{address}:2380")
-        settings = self.top / name / "etcd-swift.conf"
-        if not binary:
-            return member.start(command=["--config-file", str(settings), *flags])
-        lines = (line.replace('"', "").split("=", 1) for line in settings.read_text().splitlines())
-        member.environment = {key: value for key, value in lines if "COMPACTION" not in key}
-        member.environment["ETCD_INITIAL_CLUSTER_STATE"], member.has_v2 = "new", False
-        return member.start(command=list(flags))
-
-    def bootstrap(self, count=3):
-        for number in range(count):
-            self.install(number)
-            self.start(number)
-        return self
-
-    def team(self, name, *words, error=None):
-        return self.setup("team", self.directory, name, *words, error=error)
-
-    def shell(self, holder, commands, directory=None):
-        """Runs commands with the variables of a holder. `ctl` is our client, and `v2 PATH` calls curl."""
-        script = f'''. "$1"; ctl() {{ {harness.OURS} ctl "$@"; }}
-            tls() {{ curl -sS --cacert "$ETCDCTL_CACERT" --cert "$ETCDCTL_CERT" --key "$ETCDCTL_KEY" "$@"; }}
-            v2() {{ tls -f ${{ETCDCTL_USER:+-u $ETCDCTL_USER}} "${{ETCDCTL_ENDPOINTS%%,*}}/v2$@"; }}
-            {commands}'''
-        return harness.run(["bash", "-ec", script, "-", str((directory or self.directory) / f"{holder}.env")])
-
-    def can(self, holder, commands, directory=None):
-        done = self.shell(holder, commands, directory)
-        assert done.returncode == 0, done
-        return done.stdout
-
-    def cannot(self, holder, commands, error, directory=None):
-        done = self.shell(holder, commands, directory)
-        assert done.returncode != 0 and error in done.stderr, done
-
-    def assert_serves(self, writes):
-        names = ("ca.crt", "admin.key", "admin.crt")
-        tls = grpc.ssl_channel_credentials(*((self.directory / name).read_bytes() for name in names))
-        tls.flags = [f"--{flag}={self.directory / name}" for flag, name in zip(("cacert", "key", "cert"), names)]
-        assert_recovered(list(self.members.values()), writes, tls=tls)
-
-    def close(self):
-        for member in self.members.values():
-            member.kill()
 
 
 @pytest.fixture
@@ -110,9 +28,6 @@ def site(closing, tmp_path):
 @pytest.fixture
 def single(closing, tmp_path):
     return closing(Site(tmp_path, 1))
-
-
-DENIED = "permission denied"
 
 
 def test_teams_get_only_their_keys(site):
@@ -134,7 +49,7 @@ def test_teams_get_only_their_keys(site):
     for holder in ("pay", "admin"):
         site.cannot(holder, f"tls -k {peer}/members", "curl: (")
     report = json.loads(site.shell("admin", f"{harness.OURS} diagnose -w json").stdout)
-    assert not {"peer-port", "certificate", "repair-login-missing"} & {each["id"] for each in report["findings"]}
+    assert not {"peer-port", "certificate", "repair-login-missing"} & {each["name"] for each in report["findings"]}
 
     # Another run replaces the permissions, also those from etcdctl, and keeps the credentials.
     site.can("admin", "ctl user grant-role pay web; ctl role grant-permission pay read /a /z")
@@ -149,22 +64,16 @@ def test_teams_get_only_their_keys(site):
 
 def test_removed_team_stays_locked_out(single, tmp_path):
     single.bootstrap(1).team("pay", "--write", "/pay/")
-    old = tmp_path / "old"
-    shutil.copytree(single.directory, old)
-    stale = shutil.copytree(old, tmp_path / "stale")
+    old, stale = single.copy("old"), single.copy("stale")
 
     def assert_locked_out():
         single.cannot("pay", "ctl get /pay/a", "authentication failed", old)
         single.cannot("pay", "v2 /keys/pay/", "401", old)
         for commands in ("get /pay/a", "lease grant 60", "lease list", "member list"):
-            single.cannot("pay", f"unset ETCDCTL_USER; ETCDCTL_CERT={old}/pay.crt ETCDCTL_KEY={old}/pay.key "
-                          f"ctl {commands}", DENIED, old)
+            single.cannot("pay", f"unset ETCDCTL_USER; ctl {commands}", DENIED, old)
     for _ in range(2):
         single.team("pay", "--remove")
     assert not list(single.directory.glob("pay.*"))
-    # The variables name the files of the directory, and curl needs them.
-    (old / "pay.env").write_text((old / "pay.env").read_text() + f"ETCDCTL_CERT={old}/pay.crt\n"
-                                 f"ETCDCTL_KEY={old}/pay.key\n")
     assert_locked_out()
     assert "the user pay~2" in single.team("pay", "--write", "/pay/")
     single.can("pay", "ctl put /pay/a 1; v2 /keys/pay/a -XPUT -d value=1; unset ETCDCTL_USER; ctl get /pay/a")

@@ -30,8 +30,15 @@ struct AuthSetup: AdmissionState {
     private var pauseMilliseconds: UInt64 = shortestPause
     /// How often the member has failed to add its own user.
     private var failures: Int = 0
+    /// The member's own user, if it is missing. One that exists keeps its roles, because root may
+    /// have revoked one.
+    private let missingUser: String?
 
-    init(_ opened: OpenedMember) { self.opened = opened }
+    init(_ opened: OpenedMember) {
+        self.opened = opened
+        let users: AuthStore = opened.replica.v3.auth
+        missingUser = opened.conditions.memberUser.flatMap { users.user($0) == nil ? $0 : nil }
+    }
 
     private var store: AuthStore { opened.replica.v3.auth }
     private var hasPassword: Bool { opened.conditions.hasRootPassword }
@@ -63,9 +70,8 @@ struct AuthSetup: AdmissionState {
             }
         }
         // The member needs its user only for a later repair, and `diagnose` reports a missing one.
-        // A user that exists keeps its roles, because root may have revoked one.
-        if let user = opened.conditions.memberUser, !opened.replica.members.isLocalLearner,
-            failures < 3, failures > 0 || store.user(user) == nil,
+        if let user = missingUser, !opened.replica.members.isLocalLearner,
+            failures < 3,
             try makeAdministrator(user, round) != nil
         {
             failures += 1

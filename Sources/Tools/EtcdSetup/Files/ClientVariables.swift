@@ -39,6 +39,7 @@ enum ClientVariables {
     /// Returns the password that the operator has written into a file; `nil` if it has `known`.
     static func editedPassword(in file: [UInt8], user: String, known: String?) -> String? {
         let lines = String(file: file).split(whereSeparator: \.isNewline)
+            .map { $0.trimmingPrefix("export ") }
         guard let line = lines.last(where: { $0.hasPrefix("\(userKey)=") }),
             line != "\(userKey)=\(user):\(known ?? "")",
             let value = (try? KeyValueDocument(Array(line.utf8)))?.values[userKey],

@@ -9,6 +9,7 @@ import RuntimeCore
 import RuntimePosix
 import SwiftASN1
 import X509
+import _CryptoExtras
 
 /// A certificate with its private key.
 struct KeyPair {
@@ -94,7 +95,15 @@ struct KeyPair {
     }
 
     /// In PKCS #8, which both Java and NSS read.
-    func keyPEM() throws -> [UInt8] { Array((try key.serializeAsPEM().pemString + "\n").utf8) }
+    func keyPEM() throws -> [UInt8] {
+        let document = try key.serializeAsPEM()
+        let text =
+            document.discriminator == "RSA PRIVATE KEY"
+            ? try _RSA.Signing.PrivateKey(derRepresentation: document.derBytes)
+                .pkcs8PEMRepresentation
+            : document.pemString
+        return Array((text.trimmingBlanks + "\n").utf8)
+    }
 }
 
 extension Certificate {

@@ -189,6 +189,7 @@ struct Installation {
         return (isUpdate ? "a running member uses them for new connections; otherwise, " : "")
             + "start the member at \(own.address) with one of:\n  \(program) \(settings)\n"
             + "  docker run -d --name \(own.name) --restart unless-stopped --network host "
-            + "--user \(user) --mount \(mount.shellWord) etcd-swift \(settings)\n"
+            + "--user \(user) --mount \(mount.shellWord) "
+            + "--env ETCD_CONFIG_FILE=\(target.settingsFile.shellWord) etcd-swift\n"
     }
 }
