@@ -102,7 +102,7 @@ struct KeyPair {
             ? try _RSA.Signing.PrivateKey(derRepresentation: document.derBytes)
                 .pkcs8PEMRepresentation
             : document.pemString
-        return Array((text.trimmingBlanks + "\n").utf8)
+        return Array((text.hasSuffix("\n") ? text : text + "\n").utf8)
     }
 }
 
