@@ -3,7 +3,7 @@
 import EtcdConfig
 import EtcdTLS
 
-/// A certificate is in use while it has a connection, and for a week after that, because a job may
+/// A certificate is in use while it has a connection, and for eight days after that, because a job may
 /// run only now and then. Its use ends sooner if its holder has moved to a newer certificate.
 ///
 /// All times are in seconds since 1970.
@@ -13,29 +13,36 @@ struct ClientCertificates {
     private static let memory: Int = 8 * day
     /// How long a certificate counts if it was used beside a newer one, as by a forgotten machine.
     private static let overlap: Int = day + 3_600
-    /// Programs renew certificates that are this short, and they would always be due.
-    private static let lifetimeMin: Int = 7 * day
-    /// Programs renew these, too, but keep their connections. So only new connections count.
+    /// Programs renew certificates up to this lifetime, but keep their connections. So only a new
+    /// connection in the last fifth of the lifetime counts.
     private static let renewedLifetimeMax: Int = 100 * day
 
     private struct Use {
         var connections: Int = 0
         var last: Int = 0
         var hasSuccessor: Bool = false
-        /// Whether it has made a connection after the last one of its successor.
+        /// Whether it has made a connection although a newer one was known.
         var isBesideSuccessor: Bool = false
     }
 
+    /// Whether every connection with a certificate for more than a week counts, because people
+    /// renew them.
+    private let countsShortLived: Bool
     /// By the name of the holder.
     private var uses: [String: [CertificateSummary: Use]] = [:]
     private var count: Int = 0
     /// While the table is full, a certificate must expire before this time to get a place.
     private var latestEnd: Int = .max
 
+    init(countsShortLived: Bool = false) { self.countsShortLived = countsShortLived }
+
     /// Notes a new connection. Returns whether its certificate is new in the table.
     mutating func open(_ certificate: CertificateSummary, now: Int) -> Bool {
+        let shortest = countsShortLived ? 7 * Self.day : Self.renewedLifetimeMax
         // Each member watches its own certificates.
-        guard certificate.lifetime > Self.lifetimeMin,
+        guard
+            certificate.lifetime > shortest
+                || certificate.notAfter - now < certificate.lifetime / 5,
             !certificate.name.hasPrefix(SetupUser.memberPrefix)
         else { return false }
         let name = certificate.name

@@ -46,7 +46,7 @@ package struct MemberTLS: Sendable {
         peer = try Self.context(Self.peerOptions(settings.peer, config), "peer", logger)
         self.config = config
         self.directory = directory
-        watch = TLSWatch(logger: logger)
+        watch = TLSWatch(logger: logger, countsShortLived: config.requiresAuth == true)
     }
 
     /// Creates the self-signed certificates that are missing, logs the settings, and begins to
@@ -60,7 +60,6 @@ package struct MemberTLS: Sendable {
             ? try MemberTLS(config, directory: directory, creates: true, logger: logger) : self
         Self.logSettings("peer", tls.settings.peer, logger)
         Self.logSettings("client", tls.settings.client, logger)
-        if let warning = tls.missingSetting { logger.warning("\(warning)") }
         if let client = tls.client { tls.watch.add(client, side: "client") }
         tls.watch.add(tls.peer, side: "peer")
         return tls
@@ -161,15 +160,10 @@ package struct MemberTLS: Sendable {
         return own.flatMap { $0.name.hasPrefix(SetupUser.memberPrefix) ? $0.name : nil }
     }
 
-    /// `--require-auth`. A member from `setup` that lacks the setting must not lose its protection.
-    package var requiresAuth: Bool { config.requiresAuth ?? (memberUser != nil) }
-
-    /// The warning for such a member.
-    package var missingSetting: String? {
-        guard config.requiresAuth == nil, memberUser != nil else { return nil }
-        return "this member requires authentication only as long as its certificate is from setup; "
-            + "run setup settings and install the new file, or set ETCD_REQUIRE_AUTH=true"
-    }
+    /// The warning for a member from `setup` that lacks `--require-auth`.
+    package static let impliedAuthWarning: String =
+        "this member requires authentication only because it seems to be from setup; run setup "
+        + "settings and install the new file, or set ETCD_REQUIRE_AUTH=true"
 
     /// Reloads all files.
     package func reload() {

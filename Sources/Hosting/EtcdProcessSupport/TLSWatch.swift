@@ -18,11 +18,13 @@ package final class TLSWatch: Sendable {
     package let rejections: TLSRejectionLog
     private let logger: Logger
     private let contexts = Locked<[(side: String, context: TLSContext)]>([])
-    private let clients = Locked(ClientCertificates())
+    private let clients: Locked<ClientCertificates>
     /// The certificates that the log has named, with the whole days that they had left.
     private let warned = Locked<[LoadedCertificate: Int]>([:])
 
-    package init(logger: Logger) {
+    /// - Parameter countsShortLived: see `ClientCertificates`.
+    package init(logger: Logger, countsShortLived: Bool = false) {
+        clients = Locked(ClientCertificates(countsShortLived: countsShortLived))
         self.logger = logger
         rejections = TLSRejectionLog(logger: logger)
     }

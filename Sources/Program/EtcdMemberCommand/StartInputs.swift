@@ -113,17 +113,19 @@ extension StartInputs {
             return problems + [ConfigProblem(.warning, setting: "", message)]
         }
         attempt(.error) { _ = try config.rootPassword?.read() }
-        var missingSetting: String?
+        var memberUser: String?
         attempt(.error) {
             if let problem = raiseLimits() { throw BootstrapError(description: problem) }
             let silent = Logger(label: "check") { _ in SwiftLogNoOpLogHandler() }
-            missingSetting = try StartInputs(
+            memberUser = try StartInputs(
                 config, provided: service.map { provided(by: $0, for: config) } ?? [],
                 logger: silent
-            ).tls.missingSetting
+            ).tls.memberUser
         }
         guard problems.isEmpty else { return problems }
-        problems += missingSetting.map { [ConfigProblem(.warning, setting: "", $0)] } ?? []
+        if config.requiresAuth == nil, memberUser != nil {
+            problems.append(ConfigProblem(.warning, setting: "", MemberTLS.impliedAuthWarning))
+        }
         problems += [MemberTLS.peerProblem(of: config), MemberTLS.clientProblem(of: config)]
             .compactMap(\.self)
         attempt(.warning) {

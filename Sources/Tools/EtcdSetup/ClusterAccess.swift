@@ -80,10 +80,13 @@ struct ClusterAccess {
     func secure(about base: String) async throws {
         try await checkCopy(about: base)
         let users = try await users()
+        // Members that run etcd add no users by themselves.
+        let isFirst =
+            !users.contains(Self.root) || record.teams.isEmpty && record.retiredUsers.isEmpty
         for member in record.members {
             let earlier = record.retiredUsers(SetupUser.memberPrefix + member.place.name)
-            // Without root, the members run etcd, which adds no users by itself.
-            guard !users.contains(Self.root) || earlier.contains(where: users.contains) else {
+            guard isFirst && !users.contains(member.user) || earlier.contains(where: users.contains)
+            else {
                 continue
             }
             try await makeAdministrator(member.user)
@@ -202,12 +205,13 @@ struct ClusterAccess {
     func setUser(ofTeam place: Int, isNew: Bool = false) async throws {
         let team = record.teams[place]
         let user = team.user
-        /// Records the password before the cluster gets it.
+        /// Returns the password to give to the cluster, and records it first.
         func currentPassword() throws -> String {
             if let password = record.teams[place].password { return password }
-            directory.record.teams[place].password = RandomText.make()
+            let edited = directory.editedPasswords.removeValue(forKey: user)
+            directory.record.teams[place].password = edited ?? RandomText.make()
             try directory.commit()
-            report("\(user) has a new password, which is in \(team.name).env")
+            if edited == nil { report("\(user) has a new password, which is in \(team.name).env") }
             return try currentPassword()
         }
         if try await !users().contains(user) {
@@ -222,8 +226,16 @@ struct ClusterAccess {
             try await call(AuthUserRevokeRoleRequest(name: user, role: other))
             report("revoked the role \(other) from \(user)")
         }
+        let edited = directory.editedPasswords[user]
+        defer { directory.editedPasswords[user] = nil }
         if let password = record.teams[place].password, try await accepts(password, of: user) {
-            return
+            guard edited != nil else { return }
+            return directory.surroundings.warn(
+                "the cluster rejects the password in \(team.name).env, so the file gets the one from "
+                    + "setup again; if that one has leaked, run setup renew with --lost")
+        }
+        if let edited, try await accepts(edited, of: user) {
+            return directory.record.teams[place].changePassword(to: edited)
         }
         for former in team.formerPasswords ?? [] where try await accepts(former, of: user) {
             try await call(AuthUserChangePasswordRequest(name: user, password: currentPassword()))
@@ -232,7 +244,7 @@ struct ClusterAccess {
         directory.record.teams[place].changePassword(to: nil)
         report(
             "root has changed the password of \(user), which stays; \(team.name).env has none "
-                + "until you add the line ETCDCTL_USER=\(user):PASSWORD, and run this command again"
+                + "until you add the line ETCDCTL_USER=\(user):PASSWORD"
         )
     }
 

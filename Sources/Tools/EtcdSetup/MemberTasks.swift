@@ -11,11 +11,11 @@ struct MemberTasks {
     private let endpoints: [String]
     private let readings: [String: MetricsReading]
 
-    init(_ directory: SetupDirectory) async {
+    init(_ directory: SetupDirectory) async throws {
         self.directory = directory
         machines = MachineFiles(directory: directory)
         endpoints = directory.record.endpoints
-        readings = await directory.readings()
+        readings = try await directory.checkedReadings()
     }
 
     private func position(of name: String) -> Int? {
@@ -87,6 +87,7 @@ struct MemberTasks {
         } else {
             try record(user: old.user)
         }
+        warnOfSecrets()
         let was =
             old.place == place ? "" : ", and was at \(old.place.hosts.joined(separator: ", "))"
         finish(
@@ -120,7 +121,15 @@ struct MemberTasks {
         directory.record.members.removeAll { $0.place.name == name }
         directory.delete(["\(name).tar"])
         try machines.make(readings)
+        warnOfSecrets()
         finish("\(name) has no user any more; the new files revoke its certificates")
+    }
+
+    private func warnOfSecrets() {
+        let secrets = directory.record.settings.secrets.joined(separator: " and ")
+        if secrets.isEmpty { return }
+        directory.surroundings.warn(
+            "the old files have \(secrets); if others may get them, change that")
     }
 
     private func finish(_ summary: String, first: String? = nil) {

@@ -1,5 +1,6 @@
 //  `setup renew`, which replaces credentials, and revokes those that are lost.
 
+import EtcdDiagnosis
 import EtcdTLS
 import EtcdToolSupport
 import RuntimeCore
@@ -20,9 +21,8 @@ struct RenewalTask {
     private var machines: MachineFiles { MachineFiles(directory: directory) }
 
     func renewAll() async throws {
-        let readings = await directory.readings()
         let teams = directory.record.teams.filter(\.hasCertificate)
-        try directory.issueToAdministrator()
+        let readings = try await readingsAsNewAdministrator()
         for team in teams { try directory.issue(to: team) }
         try machines.make(readings)
         write(
@@ -45,16 +45,16 @@ struct RenewalTask {
             try directory.issue(to: directory.record.teams[place])
             try commitRenewal(of: directory.record.teams[place].name)
         case (.member(let name), false):
-            try machines.make(await directory.readings())
-            write("the old certificates of \(name) work until they expire\n")
+            try machines.make(await directory.checkedReadings())
+            write(
+                "the new certificates end with the first one of a client, at \(newestEnd); the old "
+                    + "ones work until they expire\n")
             machines.writeSteps(first: name)
         case (.other, false):
             throw ToolError("setup cannot renew \(name); to revoke it, add --lost")
         case (.administrator, true):
-            let readings = await directory.readings()
             directory.record.revokeCertificates(of: "root")
-            try directory.issueToAdministrator()
-            try machines.make(readings)
+            try machines.make(await readingsAsNewAdministrator())
             write(
                 "admin.crt and admin.key are new; the old ones are root until ALL machines have "
                     + "installed their new files\n")
@@ -65,10 +65,17 @@ struct RenewalTask {
         case (.member(let name), true): try await MemberTasks(directory).replaceLostKeys(of: name)
         case (.other(let serial, let isOfPeer), true):
             directory.record.revoked.add(serial, isOfPeer: isOfPeer)
-            try machines.make(await directory.readings())
+            try machines.make(await directory.checkedReadings())
             write("\(name.printable) works until ALL machines have installed their new files\n")
             machines.writeSteps()
         }
+    }
+
+    /// The members may reject the old certificate.
+    private func readingsAsNewAdministrator() async throws -> [String: MetricsReading] {
+        try directory.issueToAdministrator()
+        try directory.commit()
+        return await directory.readings()
     }
 
     private var newestEnd: String {
@@ -114,7 +121,9 @@ struct RenewalTask {
         guard let signer else {
             throw ToolError("\(path) is a CA, or was not signed by a CA of \(directory.shown)")
         }
-        let user = record.issued.first { $0.serial == certificate.serial }?.user
+        let user = record.issued.first {
+            $0.serial == certificate.serial && !record.revoked.contains($0)
+        }?.user
         if user == "root" { return .administrator }
         return record.teams.firstIndex { $0.user == user }.map(Holder.team)
             ?? record.members.first { $0.user == user }.map { .member(name: $0.place.name) }

@@ -105,7 +105,7 @@ package enum SetupCommand {
     ) { invocation in
         let given = invocation.arguments[1]
         let place = invocation.isOn("remove") ? nil : try MemberPlace(given)
-        let tasks = await MemberTasks(try directory(of: invocation))
+        let tasks = try await MemberTasks(directory(of: invocation))
         guard let place else { return try await tasks.remove(String(given.prefix { $0 != "=" })) }
         try await tasks.add(place)
     }
@@ -120,7 +120,7 @@ package enum SetupCommand {
     ) { invocation in
         let directory = try directory(of: invocation)
         let machines = MachineFiles(directory: directory)
-        try machines.make(await directory.readings())
+        try machines.make(await directory.checkedReadings())
         ToolOutput.write("the new files have the settings of \(directory.settingsPath)\n")
         machines.writeSteps()
     }
@@ -165,7 +165,10 @@ package enum SetupCommand {
     }
 
     private static func directory(of invocation: ToolInvocation) throws -> SetupDirectory {
-        try SetupDirectory(invocation.arguments[0], in: Surroundings(program: invocation.program))
+        let isUrgent = ["lost", "remove"].contains(where: invocation.isGiven)
+        return try SetupDirectory(
+            invocation.arguments[0], in: Surroundings(program: invocation.program),
+            needsSettings: !isUrgent && !["list", "team"].contains(invocation.words.last))
     }
 
     /// - Parameter count: the number of arguments; `nil` if `body` checks them.

@@ -20,6 +20,8 @@ protocol ClusterConnection: Sendable {
         -> Request.Response
     /// Returns `nil` if the member does not respond.
     func page(_ target: String, at endpoint: String) async -> (status: Int, text: String)?
+    /// Returns whether a port presents a certificate, even if it rejects ours.
+    func listens(at endpoint: String) async -> Bool
     func close()
 }
 
@@ -40,8 +42,10 @@ struct Surroundings {
 private struct LiveConnection: ClusterConnection {
     private let client: Client
     private let pages: ClientPages
+    private let options: TLSOptions
 
     init(_ settings: ClientSettings) throws {
+        options = settings.tls
         pages = try ClientPages(settings, timeout: .seconds(2))
         client = try Client(settings, loop: MultiThreadedEventLoopGroup.singleton.next())
     }
@@ -54,6 +58,10 @@ private struct LiveConnection: ClusterConnection {
 
     func page(_ target: String, at endpoint: String) async -> (status: Int, text: String)? {
         await pages.get(target, at: endpoint).map { ($0.status, String(buffer: $0.body)) }
+    }
+
+    func listens(at endpoint: String) async -> Bool {
+        await CertificateList.presentedSerial(at: endpoint, options) != nil
     }
 
     func close() {
@@ -81,5 +89,19 @@ extension SetupDirectory {
             await connection.page("/metrics", at: place.clientURL).map { MetricsReading($0.text) }
         }
         return Dictionary(zip(places.map(\.name), readings)) { $1 }.compactMapValues(\.self)
+    }
+
+    /// Returns `readings` for new files. Throws if members run, but keep their revocations from us.
+    func checkedReadings() async throws -> [String: MetricsReading] {
+        let readings = await readings()
+        guard readings.isEmpty else { return readings }
+        let connection = try surroundings.connect(clientSettings)
+        defer { connection.close() }
+        let running = await concurrently(record.endpoints) { await connection.listens(at: $0) }
+        guard running.contains(true) else { return readings }
+        throw ToolError(
+            "the members run, but TLS with \(shown)/admin.crt fails. If their certificates or that "
+                + "one have expired, run setup renew, and install the files; if it was revoked, "
+                + "run setup renew \(shown.shellWord) admin --lost")
     }
 }

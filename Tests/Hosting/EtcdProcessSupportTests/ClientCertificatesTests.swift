@@ -55,8 +55,10 @@ struct ClientCertificatesTests {
         _ = table.open(certificate("hourly", end: 1, days: 1), now: 0)
         _ = table.open(certificate("etcd-member~a", end: 1), now: 0)
         #expect(table.inUse(now: 0).isEmpty)
-        _ = table.open(certificate("pay", end: 90, days: 90), now: 0)
-        #expect(table.inUse(now: 0).count == 1 && table.inUse(now: 61 * day).isEmpty)
+        _ = table.open(certificate("pay", end: 14, days: 14), now: 9 * day)
+        #expect(table.inUse(now: 9 * day).isEmpty)
+        _ = table.open(certificate("pay", end: 14, days: 14), now: 12 * day)
+        #expect(table.inUse(now: 12 * day).count == 1 && table.inUse(now: 21 * day).isEmpty)
     }
 
     @Test("a full table keeps the certificates that expire first")

@@ -284,3 +284,15 @@ def test_files_work_with_etcd(site, etcd):
     site.members[0].terminate()
     site.start(0)
     site.assert_serves({"/pay/a": "1"})
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not os.path.exists(v3_reference.ETCD35), reason="needs etcd 3.5")
+def test_member_that_began_as_etcd_has_its_user(site):
+    for number in range(3):
+        site.install(number)
+        site.start(number, v3_reference.ETCD35 if number == 2 else None,
+                   [] if number == 2 else ["--initial-cluster-state=new", "--emulated-version=3.5"])
+    harness.eventually(lambda: "root" in site.shell("admin", "ctl user list").stdout, 60, "authentication")
+    site.team("pay", "--write", "/pay/")
+    assert "root" in site.can("admin", "ctl user get etcd-member~m2")

@@ -118,6 +118,7 @@ def test_lost_credentials(single):
 @pytest.mark.long
 def test_password_changes_only_on_request(single):
     leaked = single.can("pay", "echo $ETCDCTL_USER").strip()
+    stale = (single.directory / "pay.env").read_text()
     single.can("admin", "echo new | ctl user passwd pay --interactive=false")
     single.team("pay", "--write", "/pay/", "--read", "/config/")
     single.cannot("pay", f"ETCDCTL_USER={leaked} ctl get /pay/a", "authentication failed")
@@ -126,9 +127,15 @@ def test_password_changes_only_on_request(single):
     with (single.directory / "pay.env").open("a") as file:
         file.write("export ETCDCTL_USER=pay:new\n")
     single.setup("renew", single.directory)
+    single.team("pay", "--write", "/pay/")
     single.can("admin", f"echo {leaked[4:]} | ctl user passwd pay --interactive=false")
     single.team("pay", "--write", "/pay/")
     single.can("pay", 'test "$ETCDCTL_USER" = pay:new; v2 /keys/pay/a -XPUT -d value=1')
+    # Neither an old copy of the file nor a typing error in it changes the password.
+    for text in (stale, stale.replace(leaked, "pay:nwe")):
+        (single.directory / "pay.env").write_text(text)
+        single.team("pay", "--write", "/pay/")
+        single.can("pay", 'test "$ETCDCTL_USER" = pay:new; ctl get /pay/a')
 
 
 @pytest.mark.long
@@ -166,6 +173,16 @@ def test_list_by_hand_stays(three):
 
 
 @pytest.mark.long
+def test_current_administrator_revoked_by_hand(three):
+    old = three.copy("old")
+    revoke_by_hand(three, old / "admin.crt", [0, 1, 2])
+    three.setup("member", three.directory, f"m2={three.address(2)}", error="admin --lost")
+    three.setup("renew", three.directory)
+    replace(three, 2)
+    assert_refused(three, "admin", old, numbers=(0, 1, 2))
+
+
+@pytest.mark.long
 def test_replaced_machine_is_refused(three):
     disk, _ = replace(three, 2)
     three.cannot("admin", disk + "ctl get /pay/a", DENIED)
@@ -198,6 +215,15 @@ def test_settings_of_the_cluster(three):
     three.setup("list", three.directory)
     assert three.warnings == ""
 
+    # A mistake in the file stops no revocation, and its loss deletes no setting.
+    (three.directory / "cluster.conf").write_text("ETCD_BACKUP_ULR=x\n")
+    three.setup("settings", three.directory, error="did you mean ETCD_BACKUP_URL")
+    three.team("pay", "--remove")
+    assert "RESTART" not in three.install(0)
+    (three.directory / "cluster.conf").unlink()
+    three.setup("renew", three.directory)
+    assert "RESTART" not in three.install(0) and "100000000" in (three.directory / "cluster.conf").read_text()
+
 
 @pytest.mark.long
 def test_setting_requires_authentication(single):
@@ -206,7 +232,6 @@ def test_setting_requires_authentication(single):
     restart(single, 0)
     single.team("web", "--read", "/web/")
     assert "root" not in single.can("admin", "ctl user get etcd-member~m0")
-    single.can("admin", "ctl user delete etcd-member~m0")
 
     # The files of an earlier build lack the setting.
     settings.write_text(re.sub("ETCD_REQUIRE_AUTH.*\n", "", settings.read_text()))
@@ -214,9 +239,19 @@ def test_setting_requires_authentication(single):
     single.cannot("pay", stranger + "ctl lease grant 60", DENIED)
     assert "ETCD_REQUIRE_AUTH" in single.members[0].log()
     assert "ETCD_REQUIRE_AUTH" in on_machine(single, 0, "config", "check").stdout
-    single.install(0)
 
-    sign(single, "m0/tls/member", "m0", extensions=f"subjectAltName=IP:{single.address(0)}")
+    def renew_by_hand():
+        sign(single, "m0/tls/member", "m0", extensions=f"subjectAltName=IP:{single.address(0)}")
+    renew_by_hand()
+    restart(single, 0)
+    single.cannot("pay", stranger + "ctl lease grant 60", DENIED)
+    assert "require-auth-missing" in findings(single)
+    single.install(0)
+    single.can("admin", "ctl user delete etcd-member~m0")
+    restart(single, 0)
+    single.team("web", "--read", "/web/")
+
+    renew_by_hand()
     single.can("admin", "ctl auth disable")
     restart(single, 0)
     single.cannot("pay", stranger + "ctl lease grant 60", DENIED)
@@ -243,7 +278,7 @@ def test_variables_of_a_team(closing, tmp_path, name):
     file = site.directory / "pay.env"
     assert (site.directory / "pay.key").read_text().startswith("-----BEGIN PRIVATE KEY"), "Java needs PKCS #8"
     # Docker and kubectl take each line as it is.
-    lines = file.read_text().splitlines()
+    lines = [line for line in file.read_text().splitlines() if not line.startswith("#")]
     assert all(re.match(r"[A-Z_]+=", line) for line in lines)
     harness.run(["env", *lines, harness.OURS, "ctl", "put", "/pay/a", "1"], check=True)
     script = 'ETCDCTL_PASSWORD=other; export ETCDCTL_PASSWORD; . "$1"; ETCDCTL_API=2 "$2" ctl set /pay/a 2'

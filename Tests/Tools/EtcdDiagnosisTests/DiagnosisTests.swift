@@ -203,6 +203,9 @@ private let faults: [Fault] = [
         $0.setMetrics(0, #"etcd_swift_setting{name="backup-url",value="a directory"} 1"#)
         $0.setMetrics(1, #"etcd_swift_setting{name="backup-url",value="none"} 1"#)
     },
+    Fault("require-auth-missing", .warning) {
+        $0.setMetrics(0, #"etcd_swift_setting{name="require-auth",value="implied"} 1"#)
+    },
     Fault("revocations-differ", .warning, "of b lack the serial number 0a") {
         let lists = "etcd_swift_tls_revocations{side=\"client\"} 0\n"
         $0.setMetrics(0, lists + lists + #"etcd_swift_tls_revoked{serial="0a",side="client"} 1"#)

@@ -136,6 +136,7 @@ struct MemberFileTests {
     @Test("a record of format 2 opens whole")
     func format2() throws {
         let record = try SetupRecord(Array(Self.record.utf8), path: "")
+        #expect(record.settings.values == ["ETCD_CONSOLE": "off"])
         #expect(record.generation == 7 && record.teams[0].formerPasswords == ["leaked"])
         #expect(record.teams[0].password == nil && record.issued[0].serial.bytes == [0x7F, 0])
         #expect((record.revoked.clients + record.revoked.peers).map(\.bytes) == [[10], [11]])
@@ -147,7 +148,8 @@ struct MemberFileTests {
          "teams": [{"name": "pay", "user": "pay~2", "formerPasswords": ["leaked"],
                     "hasCertificate": true}],
          "issued": [{"kind": "peer", "holder": "b", "user": "u", "serial": "7f00", "end": 9}],
-         "revoked": {"clients": ["0a"], "peers": ["0b"]}}
+         "revoked": {"clients": ["0a"], "peers": ["0b"]},
+         "settings": {"values": {"ETCD_CONSOLE": "off"}}}
         """
 
     @Test(

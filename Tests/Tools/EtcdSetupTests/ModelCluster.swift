@@ -38,6 +38,8 @@ final class ModelCluster: ClusterConnection {
         return (200, "etcd_server_has_leader 1\netcd_swift_v2_keys_open 0\n" + lines.joined())
     }
 
+    func listens(at endpoint: String) async -> Bool { machines.withLock { $0[endpoint] != nil } }
+
     func close() {}
 
     func call<Request: ClientRequest>(_ request: Request) async throws(GRPCStatus)

@@ -234,10 +234,14 @@ private final class Operator {
     private func changePassword(of team: String) async throws {
         let old = teams[team]!
         let new = Password(user: old.user, text: "root's \(steps.count)")
+        let file = try files.readToEnd("\(path)/\(team).env")
         cluster.data.withLock { $0.users[new.user]?.password = new.text }
         teams[team] = new
         // `setup` can tell a password of its own from a new one, but not two of root's.
         if try password(of: team) == old { deadPasswords.insert(old) }
+        try await grant(team)
+        // An old copy of the team's file comes back.
+        try files.write(file, to: "\(path)/\(team).env")
         try await grant(team)
         #expect(teams[team] == new)
     }
@@ -250,6 +254,7 @@ private final class Operator {
         demoted = []
         cluster.data.withLock { $0 = backup }
         try addOwnUsers(members.keys)
+        try checkMachines()
         for team in Set(teams.keys).union(["pay"]).sorted() {
             try await grant(team)
             guard try password(of: team) == nil else { continue }
@@ -275,9 +280,9 @@ private final class Operator {
 
     // MARK: Checks
 
-    func check() throws {
-        let users = cluster.data.withLock { $0.users }
-        let context: Comment = "after \(steps.suffix(8))"
+    var context: Comment { "after \(steps.suffix(8))" }
+
+    func checkMachines() throws {
         for (name, edition) in installed {
             let lists = try ["client", "peer"].map {
                 try ModelCluster.revoked($0, on: machine(name))
@@ -294,6 +299,11 @@ private final class Operator {
             try #require(variables["ETCD_QUOTA_BACKEND_BYTES"] == quotas[edition], context)
             try #require(variables["ETCD_REQUIRE_AUTH"] == "true", context)
         }
+    }
+
+    func check() throws {
+        try checkMachines()
+        let users = cluster.data.withLock { $0.users }
         for each in credentials.values where each.side == "client" {
             let user = each.certificate.commonName
             if each.lostIn != nil {

@@ -238,7 +238,7 @@ package struct ServerConfig: Sendable, Hashable {
 
     /// If it is not `nil`, the member enables authentication before it serves clients.
     package var rootPassword: RootPasswordSource?
-    /// `--require-auth`; `nil` if it is not set, which `MemberTLS.requiresAuth` resolves.
+    /// `--require-auth`; `nil` if it is not set.
     package var requiresAuth: Bool?
 }
 

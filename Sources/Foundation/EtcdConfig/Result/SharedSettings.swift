@@ -5,6 +5,8 @@ import RuntimeCore
 extension ServerConfig {
     /// The metric with which a member reports `sharedSettings`, in the labels `name` and `value`.
     package static let settingMetric: String = "etcd_swift_setting"
+    /// The value of `require-auth` in that metric, if it applies without being set.
+    package static let impliedValue: String = "implied"
 
     /// The backups, the quota, the compaction and the protection, by the names of their settings.
     ///

@@ -125,7 +125,7 @@ extension Setting {
         Setting(
             "require-auth", .bool, "false", .auth,
             "Enable authentication before serving clients, and refuse certificates that have no "
-                + "user. Not in etcd."),
+                + "user. If it is not set, it is true for a member from setup. Not in etcd."),
         Setting(
             "auth-token", .string, "simple", .auth,
             "Type of authentication token: simple, or jwt,sign-method=METHOD with the options "

@@ -3,6 +3,7 @@
 import EtcdAdmission
 import EtcdAdmissionIO
 import EtcdAudit
+import EtcdAuth
 import EtcdBackend
 import EtcdBackupPolicy
 import EtcdConfig
@@ -56,6 +57,8 @@ struct MemberComponents: Sendable {
     let timeline: Timeline
     let fileChecks: FileChecks
     let handshakeCheck: PeerHandshakeCheck
+    /// `--require-auth`. A member from `setup` that lacks the setting keeps its protection.
+    let requiresAuth: Bool
     private let clock: SystemClock
     private let tls: MemberTLS
     private let audit: MemberAudit?
@@ -81,13 +84,24 @@ struct MemberComponents: Sendable {
         self.tls = tls
         self.audit = audit
         self.admission = admission
+        let auth = replica.v3.auth
+        requiresAuth =
+            config.requiresAuth
+            ?? (tls.memberUser != nil
+                || auth.isEnabled
+                    && auth.userNames.contains { $0.hasPrefix(SetupUser.memberPrefix) })
+        var settings = config.sharedSettings
+        if requiresAuth, config.requiresAuth == nil {
+            logger.warning("\(MemberTLS.impliedAuthWarning)")
+            settings["require-auth"] = ServerConfig.impliedValue
+        }
         handler = RequestHandler(
             replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,
             pools: BlockingWorkPools(
                 passwords: threads.passwords, scans: threads.scans, reads: threads.reads,
                 coldReads: threads.coldReads),
             connectivity: TransportConnectivity(transport: transport),
-            needsKnownUser: tls.requiresAuth)
+            needsKnownUser: requiresAuth)
         statistics = TransportStatistics(
             transport: transport, status: replica.status, clock: clock)
         let httpMetrics = HTTPMetrics()
@@ -114,7 +128,7 @@ struct MemberComponents: Sendable {
                 directory: DataDirectory(config), bootstrapID: config.bootstrapID.rawValue,
                 advertisedURLs: (config.initialAdvertisePeerURLs + config.advertiseClientURLs).map(
                     \.text),
-                enablesAuth: config.rootPassword != nil || tls.requiresAuth,
+                enablesAuth: config.rootPassword != nil || requiresAuth,
                 replica: replica, transport: transport, handler: handler,
                 loop: loops.clients.next(),
                 clock: clock, logger: logger)
@@ -173,7 +187,7 @@ struct MemberComponents: Sendable {
             metrics: MemberComponents.metricsPage(
                 replica, transport, httpMetrics, methods, backups, fileChecks,
                 handshakeCheck, audit: audit?.log, tls: tls, local: admission.local,
-                handler: handler, config: config),
+                handler: handler, config: config, settings: settings),
             httpMetrics: httpMetrics, background: threads.responses,
             grpcHandler: GRPCServer(
                 table: methods, dispatchers: dispatchers,
@@ -236,11 +250,10 @@ struct MemberComponents: Sendable {
         _ replica: Replica, _ transport: PeerTransport, _ http: HTTPMetrics,
         _ methods: MethodRegistry, _ backups: MemberBackups?,
         _ files: FileChecks, _ handshakes: PeerHandshakeCheck, audit: AuditLog?, tls: MemberTLS,
-        local: LocalMember, handler: RequestHandler, config: ServerConfig
+        local: LocalMember, handler: RequestHandler, config: ServerConfig,
+        settings: [String: String]
     ) -> MetricsPage {
-        var effective = config
-        effective.requiresAuth = tls.requiresAuth
-        let settings = effective.sharedSettings.sorted { $0.key < $1.key }.map {
+        let settings = settings.sorted { $0.key < $1.key }.map {
             (labels: "name=\"\($0)\",value=\"\($1)\"", value: 1.0)
         }
         return MetricsPage([

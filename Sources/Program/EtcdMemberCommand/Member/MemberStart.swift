@@ -162,8 +162,8 @@ struct MemberStart: AdmissionHost {
         let parts = try assemble(files)
         var conditions = ServiceConditions()
         conditions.hasRootPassword = config.rootPassword != nil
-        conditions.requiresAuth = tls.requiresAuth
-        conditions.memberUser = tls.requiresAuth ? tls.memberUser : nil
+        conditions.requiresAuth = parts.requiresAuth
+        conditions.memberUser = parts.requiresAuth ? tls.memberUser : nil
         if let backups = parts.backups, let url = try? backups.openStore().url {
             conditions.store = (url, Bytes(url).shellText, backups.bootstrapID)
         }

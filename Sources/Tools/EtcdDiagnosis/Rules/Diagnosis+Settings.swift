@@ -26,6 +26,22 @@ extension Diagnosis {
         ]
     }
 
+    static let impliedAuth: Rule = { measured in
+        let members = measured.members.filter {
+            $0.metrics?.latest.settings["require-auth"] == ServerConfig.impliedValue
+        }
+        guard let first = members.first else { return [] }
+        return [
+            Finding(
+                .warning, "require-auth-missing",
+                "ETCD_REQUIRE_AUTH is not set on \(names(members))",
+                evidence: "it applies only because a certificate or a user is from setup",
+                step: "run setup settings, install the new files, and restart the members one at a "
+                    + "time; see cluster.md#change-the-settings",
+                next: .memberProgram("config print", member: first.title))
+        ]
+    }
+
     /// Reports members that accept a certificate which another member has revoked.
     static let differentRevocations: Rule = { measured in
         let lists = measured.members.compactMap { member in

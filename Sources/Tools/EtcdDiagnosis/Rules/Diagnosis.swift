@@ -18,7 +18,7 @@ enum Diagnosis {
         failingBackups, oldBackup, archiveLag, backupRecipients, backupStore, failures, descriptors,
         slowWatchers, readOnlyV2Keys, auditLog, uncompared, heldVersion, tlsFiles, repairs,
         repairLogins, joinUsers, otherLineages, olderPermissionChecks, lockedOutClients,
-        openV2Keys, clientCertificates, differentSettings, differentRevocations,
+        openV2Keys, clientCertificates, differentSettings, differentRevocations, impliedAuth,
         unverifiedEntries, unexaminedMembers, unconfirmedQuorum, gaps,
     ]
 

@@ -22,9 +22,13 @@ enum ClientVariables {
         if let user { variables.append((userKey, user)) }
         // If a value needs quotes, the shell takes all from the first line, and reads no further.
         let isPlain = variables.allSatisfy { needsNoQuotes($0.value) }
-        let exports = variables.map { isPlain ? $0.key : "\($0.key)=\($0.value.shellWord)" }
+        // The last name is for a line that the team adds.
+        let exports =
+            variables.map { isPlain ? $0.key : "\($0.key)=\($0.value.shellWord)" }
+            + (user == nil ? [userKey] : [])
         let commands =
-            "FOR_SHELLS=1 unset \(userKey) ETCDCTL_PASSWORD; export "
+            (isPlain ? "" : "# A shell reads only the next line.\n")
+            + "FOR_SHELLS=1 unset \(userKey) ETCDCTL_PASSWORD; export "
             + exports.joined(separator: " ") + (isPlain ? "" : "; return")
         return ([commands] + variables.map { "\($0)=\($1)" }).map { $0 + "\n" }.joined()
     }

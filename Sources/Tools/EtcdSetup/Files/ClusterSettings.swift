@@ -5,7 +5,7 @@ import EtcdConfig
 import EtcdToolSupport
 import RuntimeCore
 
-struct ClusterSettings: Equatable {
+struct ClusterSettings: Codable {
     static let fileName: String = "cluster.conf"
     static let template: String = """
         # The settings of all members. After a change, run "etcd-swift setup settings" with this
@@ -30,6 +30,20 @@ struct ClusterSettings: Equatable {
 
     /// By the names of their variables.
     private(set) var values: [String: String] = [:]
+
+    /// The variables whose values open the cluster or its backups.
+    var secrets: [String] {
+        ["ETCD_ROOT_PASSWORD", "AWS_SECRET_ACCESS_KEY"].filter { values[$0] != nil }
+    }
+
+    /// Returns a file with these settings.
+    func bytes(after head: String) throws -> [UInt8] {
+        var document = try KeyValueDocument(Array(head.utf8))
+        for (key, value) in values.sorted(by: { $0.key < $1.key }) {
+            try document.set(key, to: value)
+        }
+        return document.bytes
+    }
 
     static func conflict(in variables: [String: String]) -> String? {
         conflicts.first { !["false", "off"].contains(variables[$0] ?? "off") }

@@ -22,13 +22,9 @@ struct MemberFile {
         var settings: ClusterSettings = ClusterSettings()
 
         func bytes() throws -> [UInt8] {
-            let notice = "# A record of setup install. No member reads it.\n"
-            var document = try KeyValueDocument(Array(notice.utf8))
-            try document.set(Self.generationKey, to: String(generation))
-            for (key, value) in settings.values.sorted(by: { $0.key < $1.key }) {
-                try document.set(key, to: value)
-            }
-            return document.bytes
+            try settings.bytes(
+                after: "# A record of setup install. No member reads it.\n"
+                    + "\(Self.generationKey)=\(generation)\n")
         }
     }
 

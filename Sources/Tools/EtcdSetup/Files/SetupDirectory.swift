@@ -3,6 +3,7 @@
 import EtcdConfig
 import EtcdTLS
 import EtcdToolSupport
+import EtcdTools
 import RuntimeCore
 import RuntimePosix
 import X509
@@ -22,8 +23,10 @@ final class SetupDirectory {
     private(set) var authority: KeyPair
     private(set) var peerAuthority: KeyPair
     let surroundings: Surroundings
-    private var settings: ClusterSettings = ClusterSettings()
-    /// The configuration that a new member gets; `nil` while the directory is being created.
+    /// The passwords that the operator has written into `.env` files, by the users. They stay there,
+    /// but enter the record only when the cluster has accepted them.
+    var editedPasswords: [String: String] = [:]
+    /// The configuration that a new member gets; `nil` unless `cluster.conf` was read.
     private(set) var memberConfig: ServerConfig?
     private let lock: DirectoryLock
     private var changes: FileSet = FileSet()
@@ -32,7 +35,11 @@ final class SetupDirectory {
     var settingsPath: String { "\(shown)/\(ClusterSettings.fileName)" }
 
     /// Opens the directory of an existing cluster.
-    init(_ given: String, in surroundings: Surroundings = Surroundings()) throws {
+    ///
+    /// - Parameter needsSettings: false for a command that a mistake in `cluster.conf` must not stop.
+    init(
+        _ given: String, in surroundings: Surroundings = Surroundings(), needsSettings: Bool = true
+    ) throws {
         self.surroundings = surroundings
         let files = PosixFileSystem()
         guard try files.info("\(given)/\(Self.recordName)") != nil,
@@ -51,14 +58,30 @@ final class SetupDirectory {
             files.readToEnd("\(path)/\(Self.recordName)"), path: "\(given)/\(Self.recordName)")
         authority = try pair("ca")
         peerAuthority = try pair("peer-ca")
-        settings = try ClusterSettings(content(of: ClusterSettings.fileName), path: settingsPath)
-        memberConfig = try settings.config(
-            of: configuration(of: record.members[0].place), path: settingsPath)
-        for (place, team) in record.teams.enumerated() {
+        for team in record.teams {
             let edited = ClientVariables.editedPassword(
                 in: try content(of: "\(team.name).env"), user: team.user, known: team.password)
-            if let edited { record.teams[place].changePassword(to: edited) }
+            // An old copy of the file has a password that root has replaced.
+            guard let edited, team.formerPasswords?.contains(edited) != true else { continue }
+            editedPasswords[team.user] = edited
         }
+        do {
+            try readSettings()
+        } catch  where !needsSettings {
+            surroundings.warn(
+                "using the last valid settings, because \(ToolError(any: error).message)")
+        }
+    }
+
+    /// Takes the settings of `cluster.conf`. `commit` writes a missing file again.
+    private func readSettings() throws {
+        let settings =
+            has(ClusterSettings.fileName)
+            ? try ClusterSettings(content(of: ClusterSettings.fileName), path: settingsPath)
+            : record.settings
+        memberConfig = try settings.config(
+            of: configuration(of: record.members[0].place), path: settingsPath)
+        record.settings = settings
     }
 
     /// Claims a new or empty directory, and creates the CAs in memory.
@@ -146,7 +169,7 @@ final class SetupDirectory {
         let ends = record.clientCertificates.map(\.end).filter { $0 > now + KeyPair.daySeconds }
         let validity = full.lowerBound...min(ends.min() ?? .max, full.upperBound)
         record.generation = max(now, record.generation + 1)
-        let edition = MemberFile.Edition(generation: record.generation, settings: settings)
+        let edition = MemberFile.Edition(generation: record.generation, settings: record.settings)
         func list(of signer: KeyPair, _ serials: [SerialNumber]) throws -> [UInt8] {
             try signer.revocationList(of: serials, number: edition.generation, validity: full)
         }
@@ -233,10 +256,13 @@ final class SetupDirectory {
     func commit() throws {
         addVariables(of: "admin", user: nil)
         for team in record.teams where team.hasCertificate {
-            addVariables(of: team.name, user: team.password.map { "\(team.user):\($0)" })
+            let password = editedPasswords[team.user] ?? team.password
+            addVariables(of: team.name, user: password.map { "\(team.user):\($0)" })
         }
         if !has(ClusterSettings.fileName) {
-            changes.add("\(path)/\(ClusterSettings.fileName)", Array(ClusterSettings.template.utf8))
+            changes.add(
+                "\(path)/\(ClusterSettings.fileName)",
+                try record.settings.bytes(after: ClusterSettings.template))
         }
         changes.add("\(path)/\(Self.recordName)", try record.bytes())
         try changes.commit(owner: FileSet.Owner(heirOf: path))

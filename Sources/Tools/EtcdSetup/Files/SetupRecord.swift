@@ -68,6 +68,8 @@ struct SetupRecord: Codable {
     /// Grows with each set of files for the machines. It is at least the time of their creation, so
     /// that it also grows in a copy of the directory.
     var generation: Int = 0
+    /// The last valid content of `cluster.conf`.
+    var settings: ClusterSettings = ClusterSettings()
 
     var endpoints: [String] { members.map(\.place.clientURL) }
 
@@ -118,6 +120,7 @@ extension SetupRecord {
         if stored > 1 {
             revoked = try fields.decode(Revoked.self, forKey: .revoked)
             generation = try fields.decode(Int.self, forKey: .generation)
+            settings = try fields.decode(ClusterSettings.self, forKey: .settings)
         }
         for user in try fields.decode([String].self, forKey: .retiredUsers) { retire(user) }
     }

@@ -40,7 +40,8 @@ struct InstallPlan {
 
     /// The settings that a running member takes only at its next start.
     var changedSettings: [String] {
-        written.filter { before[$0] != $1 && $0 != "ETCD_INITIAL_CLUSTER" }.keys.sorted()
+        written.filter { before[$0] != $1 && $0 != "ETCD_INITIAL_CLUSTER" }
+            .map { $1 == nil ? "\($0) (deleted)" : $0 }.sorted()
     }
 
     private func content(of path: String) throws -> [UInt8]? {
