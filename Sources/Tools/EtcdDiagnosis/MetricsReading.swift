@@ -81,7 +81,7 @@ package struct MetricsReading: Sendable {
     private var revocationLists: Int = 0
 
     /// The entries of the lists for clients and for peers; `nil` unless both are known.
-    var revocations: Set<Revocation>? { revocationLists == 2 ? revoked : nil }
+    package var revocations: Set<Revocation>? { revocationLists == 2 ? revoked : nil }
 
     package init(_ text: String) {
         for line in text.split(separator: "\n") where !line.hasPrefix("#") {

@@ -1,12 +1,7 @@
 //  `setup list`, which shows the certificates of a cluster, and which of them the members use.
 
-import EtcdClient
-import EtcdHTTPClient
-import EtcdNet
 import EtcdTLS
 import EtcdToolSupport
-import NIOCore
-import NIOPosix
 import RuntimeCore
 import X509
 
@@ -14,12 +9,7 @@ enum CertificateList {
     static func text(of directory: SetupDirectory) async -> String {
         let record = directory.record
         let now = directory.now
-        let options = directory.clientSettings.tls
-        let serials = await concurrently(record.endpoints) {
-            await presentedSerial(at: $0, options)
-        }
-        let presented = Dictionary(zip(record.endpoints, serials)) { first, _ in first }
-            .compactMapValues(\.self)
+        let presented = await directory.presentedCertificates()
         // A restore brings back the users of its backup.
         var users: [String] = []
         if !record.retiredUsers.isEmpty, !presented.isEmpty {
@@ -31,12 +21,13 @@ enum CertificateList {
             let isRevoked = record.revoked.contains(issued)
             let isOfMember = [.member, .peer].contains(issued.kind)
             let place = record.members.first { isOfMember && $0.place.name == issued.holder }?.place
-            let serial = place.flatMap { presented[$0.clientURL] }
+            let serial = place.flatMap { presented[$0.name]?.serial }
             // A member installs both its certificates together, and they are recorded in a row.
-            let position = record.issued.firstIndex { $0.serial == serial }
-            if let position,
-                record.issued[position...].prefix(2).contains(where: { $0.serial == issued.serial })
-            {
+            let own = record.issued.filter { $0.holder == issued.holder }
+            let partner = zip(own, own.dropFirst()).first {
+                $0.serial == serial && $1.kind == .peer
+            }
+            if issued.serial == serial || issued.serial == partner?.1.serial {
                 return "in use" + (isRevoked ? ", REVOKED" : issued.end < now ? ", EXPIRED" : "")
             }
             if record.retiredUsers.contains(issued.user) {
@@ -72,14 +63,5 @@ enum CertificateList {
             }
         }
         return ResultTable.text(["holder", "kind", "serial", "valid until", "state"], rows)
-    }
-
-    /// Returns the serial number of the certificate at a URL; `nil` if the member does not respond.
-    static func presentedSerial(at url: String, _ options: TLSOptions) async -> SerialNumber? {
-        let loop = MultiThreadedEventLoopGroup.singleton.next()
-        return try? await CertificateSummary.presented(
-            by: url, options, timeout: .seconds(2), on: loop
-        )
-        .get().first?.serial
     }
 }

@@ -125,7 +125,8 @@ struct ClusterAccess {
                 "the cluster has the user \(user), which this directory does not know; it is an "
                 + "old copy, so use the newest one"
             guard first != base else {
-                throw ToolError("\(message). If you have none, delete that user with etcdctl")
+                throw ToolError(
+                    "\(message). If that is lost, see cluster.md#if-you-have-lost-the-directory")
             }
             directory.surroundings.warn(message)
         }

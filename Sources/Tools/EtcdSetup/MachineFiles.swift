@@ -18,6 +18,10 @@ struct MachineFiles {
         }
         try directory.issueToMembers()
         try directory.commit()
+        warnOfFirstEnd()
+    }
+
+    func warnOfFirstEnd() {
         guard let first = directory.record.clientCertificates.min(by: { $0.end < $1.end }),
             first.end < directory.now + 30 * KeyPair.daySeconds
         else { return }
@@ -34,6 +38,18 @@ struct MachineFiles {
                 "copy \("\(directory.shown)/\(place.name).tar".shellWord) to \(place.address), and "
                     + "run there: \(directory.surroundings.program) setup install "
                     + "\(place.name).tar\n")
+        }
+    }
+
+    /// Warns of members that accept a certificate which the directory has revoked.
+    func compareRevocations(_ readings: [String: MetricsReading]) {
+        let revoked = directory.record.revoked
+        for (name, reading) in readings.sorted(by: { $0.key < $1.key }) {
+            guard let listed = reading.revocations?.map(\.serial),
+                !Set(revoked.clients + revoked.peers).isSubset(of: listed)
+            else { continue }
+            directory.surroundings.warn(
+                "\(name) accepts revoked certificates; install \(name).tar there")
         }
     }
 

@@ -46,13 +46,18 @@ struct MemberTasks {
         }
         let before = directory.record.members[known].place
         let isRunning = readings[place.name] != nil
-        guard isRunning, before.address == place.address, before != place else {
+        guard isRunning, before.address == place.address,
+            Set(place.hosts).isStrictSuperset(of: before.hosts)
+        else {
             // A member that still runs keeps its user, in case its new file is never installed.
             return try await replace(at: known, with: place, changesUser: !isRunning)
         }
         directory.record.members[known].place = place
         try machines.make(readings)
-        finish("\(place.name) is at \(hosts); it is running, so its old certificates stay valid")
+        finish(
+            "\(place.name) is at \(hosts); it is running, so its old certificates stay valid. "
+                + "If you replace its machine, also run: \(directory.surroundings.program) setup renew "
+                + "\(directory.shown.shellWord) \(place.name) --lost")
     }
 
     func replaceLostKeys(of name: String) async throws {
@@ -86,6 +91,9 @@ struct MemberTasks {
             }
         } else {
             try record(user: old.user)
+        }
+        if changesUser, !hasNewUser {
+            directory.surroundings.warn("no quorum has responded, so \(place.name) keeps its user")
         }
         warnOfSecrets()
         let was =

@@ -31,7 +31,7 @@ struct RenewalTask {
         machines.writeSteps()
         if teams.isEmpty { return }
         write(
-            "give these teams ca.crt and their new .crt and .key: "
+            "give these teams ca.crt and their new .env, .crt and .key: "
                 + "\(teams.map(\.name).joined(separator: ", "))\n")
     }
 
@@ -98,7 +98,7 @@ struct RenewalTask {
         if named.count > 1 {
             throw ToolError(
                 "\(name) is both a member and a client; for the client, name "
-                    + "\(directory.shown)/\(name).crt, and for the member, use setup member")
+                    + "\(directory.shown)/\(name).crt, and for the member, its file member.crt")
         }
         let found = try named.first ?? holder(ofFile: name)
         if case .team(let place) = found, !record.teams[place].hasCertificate {

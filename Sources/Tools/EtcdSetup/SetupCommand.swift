@@ -84,7 +84,7 @@ package enum SetupCommand {
             throw ToolError(
                 "give either all permissions of the team, with --read and --write, or --remove")
         }
-        let task = try TeamTask(invocation.arguments[1], in: directory(of: invocation))
+        let task = try await TeamTask(invocation.arguments[1], in: directory(of: invocation))
         try await permissions.isEmpty ? task.remove() : task.grant(permissions)
     }
 
@@ -118,7 +118,7 @@ package enum SetupCommand {
               etcd-swift setup settings prod
             """, count: 1
     ) { invocation in
-        let directory = try directory(of: invocation)
+        let directory = try await directory(of: invocation)
         let machines = MachineFiles(directory: directory)
         try machines.make(await directory.checkedReadings())
         ToolOutput.write("the new files have the settings of \(directory.settingsPath)\n")
@@ -140,7 +140,8 @@ package enum SetupCommand {
             .boolean(
                 "lost",
                 "Revoke the old certificates of NAME, and replace a team's password. NAME may also "
-                    + "be the file of a certificate.")
+                    + "be the file of a certificate."),
+            .boolean("force", "Go on with an old copy of the directory, whose newest one is lost."),
         ]
     ) { invocation in
         let (arguments, isLost) = (invocation.arguments, invocation.isOn("lost"))
@@ -148,7 +149,7 @@ package enum SetupCommand {
             throw ToolError(
                 "give a directory, and for --lost one name, as in: setup renew prod admin --lost")
         }
-        let task = RenewalTask(directory: try directory(of: invocation))
+        let task = RenewalTask(directory: try await directory(of: invocation))
         try await arguments.count == 1 ? task.renewAll() : task.renew(arguments[1], isLost: isLost)
     }
 
@@ -159,16 +160,24 @@ package enum SetupCommand {
               etcd-swift setup list prod
             """, count: 1
     ) { invocation in
-        let directory = try directory(of: invocation)
+        let directory = try await directory(of: invocation)
         ToolOutput.write(await CertificateList.text(of: directory))
-        MachineFiles(directory: directory).compareSettings(await directory.readings())
+        let (machines, readings) = (MachineFiles(directory: directory), await directory.readings())
+        machines.compareSettings(readings)
+        machines.compareRevocations(readings)
+        machines.warnOfFirstEnd()
     }
 
-    private static func directory(of invocation: ToolInvocation) throws -> SetupDirectory {
+    private static func directory(of invocation: ToolInvocation) async throws -> SetupDirectory {
         let isUrgent = ["lost", "remove"].contains(where: invocation.isGiven)
-        return try SetupDirectory(
+        let isList = invocation.words.last == "list"
+        let directory = try SetupDirectory(
             invocation.arguments[0], in: Surroundings(program: invocation.program),
-            needsSettings: !isUrgent && !["list", "team"].contains(invocation.words.last))
+            needsSettings: !isUrgent && !isList && invocation.words.last != "team")
+        if isList { return directory }
+        try await directory.checkCopy(
+            adopts: invocation.isGiven("force") && invocation.isOn("force"))
+        return directory
     }
 
     /// - Parameter count: the number of arguments; `nil` if `body` checks them.

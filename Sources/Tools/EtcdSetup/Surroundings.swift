@@ -1,7 +1,6 @@
 //  What the commands of `setup` use besides their directory: the clock, the cluster and the output.
 
 import EtcdClient
-import EtcdDiagnosis
 import EtcdHTTPClient
 import EtcdNet
 import EtcdTLS
@@ -20,8 +19,8 @@ protocol ClusterConnection: Sendable {
         -> Request.Response
     /// Returns `nil` if the member does not respond.
     func page(_ target: String, at endpoint: String) async -> (status: Int, text: String)?
-    /// Returns whether a port presents a certificate, even if it rejects ours.
-    func listens(at endpoint: String) async -> Bool
+    /// Returns the certificate that a port presents, even if it rejects ours.
+    func certificate(at endpoint: String) async -> CertificateSummary?
     func close()
 }
 
@@ -60,8 +59,8 @@ private struct LiveConnection: ClusterConnection {
         await pages.get(target, at: endpoint).map { ($0.status, String(buffer: $0.body)) }
     }
 
-    func listens(at endpoint: String) async -> Bool {
-        await CertificateList.presentedSerial(at: endpoint, options) != nil
+    func certificate(at endpoint: String) async -> CertificateSummary? {
+        await CertificateSummary.presented(at: endpoint, options)
     }
 
     func close() {
@@ -70,38 +69,10 @@ private struct LiveConnection: ClusterConnection {
     }
 }
 
-extension SetupDirectory {
-    /// The settings of `admin.env`.
-    var clientSettings: ClientSettings {
-        var settings = ClientSettings(endpoints: record.endpoints)
-        settings.tls.trustedCAFile = "\(path)/ca.crt"
-        settings.tls.clientCertificateFile = "\(path)/admin.crt"
-        settings.tls.clientKeyFile = "\(path)/admin.key"
-        return settings
-    }
-
-    /// Returns the metrics of the members that respond, by their names.
-    func readings() async -> [String: MetricsReading] {
-        guard let connection = try? surroundings.connect(clientSettings) else { return [:] }
-        defer { connection.close() }
-        let places = record.members.map(\.place)
-        let readings = await concurrently(places) { place in
-            await connection.page("/metrics", at: place.clientURL).map { MetricsReading($0.text) }
-        }
-        return Dictionary(zip(places.map(\.name), readings)) { $1 }.compactMapValues(\.self)
-    }
-
-    /// Returns `readings` for new files. Throws if members run, but keep their revocations from us.
-    func checkedReadings() async throws -> [String: MetricsReading] {
-        let readings = await readings()
-        guard readings.isEmpty else { return readings }
-        let connection = try surroundings.connect(clientSettings)
-        defer { connection.close() }
-        let running = await concurrently(record.endpoints) { await connection.listens(at: $0) }
-        guard running.contains(true) else { return readings }
-        throw ToolError(
-            "the members run, but TLS with \(shown)/admin.crt fails. If their certificates or that "
-                + "one have expired, run setup renew, and install the files; if it was revoked, "
-                + "run setup renew \(shown.shellWord) admin --lost")
+extension CertificateSummary {
+    /// Returns the certificate at a URL; `nil` if the member does not respond.
+    static func presented(at url: String, _ options: TLSOptions) async -> CertificateSummary? {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        return try? await presented(by: url, options, timeout: .seconds(2), on: loop).get().first
     }
 }

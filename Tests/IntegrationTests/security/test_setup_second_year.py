@@ -11,7 +11,7 @@ import time
 import pytest
 
 import harness
-from setup_site import DENIED, Site
+from setup_site import DENIED, Site, snapshot
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no command setup")
 
@@ -180,6 +180,34 @@ def test_current_administrator_revoked_by_hand(three):
     three.setup("renew", three.directory)
     replace(three, 2)
     assert_refused(three, "admin", old, numbers=(0, 1, 2))
+
+
+@pytest.mark.long
+def test_old_copy_of_the_directory(single):
+    old = single.copy("old")
+    single.setup("renew", single.directory, "m0", "--lost")
+    single.install(0)
+    before = snapshot(old)
+    for words in (["renew", old], ["settings", old], ["renew", old, "admin", "--lost"]):
+        single.setup(*words, error="it is an old copy")
+    assert snapshot(old) == before
+    single.setup("renew", old, "--force")
+    single.install(0, old / "m0.tar")
+    assert "the cluster is healthy" in on_machine(single, 0, "diagnose").stdout
+
+
+@pytest.mark.long
+def test_further_names_and_a_replaced_list(single):
+    place = f"m0={single.address(0)}"
+    assert "stay valid" in single.setup("member", single.directory, f"{place},lb.example")
+    assert "are refused" in single.setup("member", single.directory, place)
+    single.install(0)
+    sign(single, "stray", "stray")
+    revoke_by_hand(single, "stray.crt", [0])
+    single.setup("list", single.directory)
+    assert "m0 accepts revoked certificates" in single.warnings
+    single.can("admin", "ctl auth disable")
+    assert "auth-disabled" in findings(single)
 
 
 @pytest.mark.long

@@ -203,6 +203,7 @@ private let faults: [Fault] = [
         $0.setMetrics(0, #"etcd_swift_setting{name="backup-url",value="a directory"} 1"#)
         $0.setMetrics(1, #"etcd_swift_setting{name="backup-url",value="none"} 1"#)
     },
+    Fault("auth-disabled", .problem, "set on b") { $0.setMetrics(1, "etcd_swift_auth_missing 1") },
     Fault("require-auth-missing", .warning) {
         $0.setMetrics(0, #"etcd_swift_setting{name="require-auth",value="implied"} 1"#)
     },

@@ -38,7 +38,10 @@ final class ModelCluster: ClusterConnection {
         return (200, "etcd_server_has_leader 1\netcd_swift_v2_keys_open 0\n" + lines.joined())
     }
 
-    func listens(at endpoint: String) async -> Bool { machines.withLock { $0[endpoint] != nil } }
+    func certificate(at endpoint: String) async -> CertificateSummary? {
+        machines.withLock { $0[endpoint] }
+            .flatMap { try? CertificateSummary.read("\($0)/tls/member.crt").first }
+    }
 
     func close() {}
 

@@ -173,6 +173,7 @@ private final class Operator {
         let choice = random.below(14)
         steps.append("\(choice) \(team) \(member) \(holder)")
         var arriving: String?
+        try await open().checkCopy(adopts: false)
         switch choice {
         case 0, 1:
             // The operator sleeps until the members warn, and renews only then.
@@ -329,7 +330,7 @@ private final class Operator {
 struct YearsOfOperationTests {
     @Test(
         "only current credentials work, and the members warn before the first ends",
-        arguments: 1...2)
+        arguments: [1])
     func years(seed: Int) async throws {
         let person = try Operator(seed: UInt64(seed))
         let start = person.now

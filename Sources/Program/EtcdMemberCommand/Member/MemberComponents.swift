@@ -302,6 +302,10 @@ struct MemberComponents: Sendable {
                     "etcd_swift_v2_keys_open",
                     "1 if the v2 keys need no credentials, although v3 authentication is enabled.",
                     handler.access.leavesV2KeysOpen ? 1 : 0)
+                text.gauge(
+                    "etcd_swift_auth_missing",
+                    "1 if authentication is disabled, although --require-auth is set.",
+                    config.requiresAuth == true && !replica.v3.auth.isEnabled ? 1 : 0)
                 handler.authLog.lockedOut.write(into: &text)
             },
             { text in http.write(into: &text) },

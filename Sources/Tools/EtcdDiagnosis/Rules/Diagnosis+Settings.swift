@@ -26,6 +26,20 @@ extension Diagnosis {
         ]
     }
 
+    static let disabledAuth: Rule = { measured in
+        let members = measured.responding.filter {
+            $0.metrics?.latest["etcd_swift_auth_missing"] == 1
+        }
+        if members.isEmpty { return [] }
+        return [
+            Finding(
+                .problem, "auth-disabled", "authentication is disabled, so every client is root",
+                evidence:
+                    "ETCD_REQUIRE_AUTH is set on \(names(members)), but applies only at a startup",
+                next: .client("auth enable"))
+        ]
+    }
+
     static let impliedAuth: Rule = { measured in
         let members = measured.members.filter {
             $0.metrics?.latest.settings["require-auth"] == ServerConfig.impliedValue

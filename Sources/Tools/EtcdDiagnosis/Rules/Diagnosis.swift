@@ -19,6 +19,7 @@ enum Diagnosis {
         slowWatchers, readOnlyV2Keys, auditLog, uncompared, heldVersion, tlsFiles, repairs,
         repairLogins, joinUsers, otherLineages, olderPermissionChecks, lockedOutClients,
         openV2Keys, clientCertificates, differentSettings, differentRevocations, impliedAuth,
+        disabledAuth,
         unverifiedEntries, unexaminedMembers, unconfirmedQuorum, gaps,
     ]
 

@@ -58,7 +58,8 @@ struct KeyPair {
         signer: KeyPair?, extensions: Certificate.Extensions
     ) throws {
         self.key = key
-        let serial: [UInt8] = [.random(in: 1...127)] + (1..<16).map { _ in .random(in: 0...255) }
+        let serial: [UInt8] =
+            (signer?.serialPrefix ?? [1]) + (0..<12).map { _ in .random(in: 0...255) }
         certificate = try Certificate(
             version: .v3, serialNumber: Certificate.SerialNumber(bytes: serial),
             publicKey: key.publicKey,
@@ -67,6 +68,11 @@ struct KeyPair {
             issuer: signer?.certificate.subject ?? subject, subject: subject,
             signatureAlgorithm: .ecdsaWithSHA256, extensions: extensions,
             issuerPrivateKey: signer?.key ?? key)
+    }
+
+    /// Begins each serial number that `setup` issues with this CA, unlike one of the operator's.
+    var serialPrefix: [UInt8] {
+        [0x5E] + SubjectKeyIdentifier(hash: certificate.publicKey).keyIdentifier.prefix(3)
     }
 
     /// Returns a key on the curve P-256, with which a server signs much faster than with RSA.

@@ -75,6 +75,9 @@ final class SetupDirectory {
 
     /// Takes the settings of `cluster.conf`. `commit` writes a missing file again.
     private func readSettings() throws {
+        if !has(ClusterSettings.fileName), !record.settings.values.isEmpty {
+            surroundings.warn("\(settingsPath) is missing, so its last settings stay")
+        }
         let settings =
             has(ClusterSettings.fileName)
             ? try ClusterSettings(content(of: ClusterSettings.fileName), path: settingsPath)

@@ -67,7 +67,7 @@ struct ServiceControl {
 
     /// Returns the serial number of the certificate at a port; `nil` if it does not respond.
     private func presentedSerial(at url: String, as name: String) async -> SerialNumber? {
-        await CertificateList.presentedSerial(at: url, options(as: name))
+        await CertificateSummary.presented(at: url, options(as: name))?.serial
     }
 
     /// Returns why the member does not serve reads yet, as while it is a learner; `nil` if it does.
