@@ -3,8 +3,8 @@
 import EtcdConfig
 import EtcdTLS
 
-/// A certificate is in use while it has a connection, and for eight days after that, because a job may
-/// run only now and then. Its use ends sooner if its holder has moved to a newer certificate.
+/// A certificate is in use while it has a connection, and for eight days after that, because a job
+/// may run only now and then. Its use ends sooner if its holder has moved to a newer certificate.
 ///
 /// All times are in seconds since 1970.
 struct ClientCertificates {

@@ -43,7 +43,7 @@ struct LocalAccess {
     func complete(_ invocation: inout ToolInvocation) {
         var flags = flags
         if ["cert", "key"].contains(where: invocation.isGiven) {
-            (flags["cert"], flags["key"], flags["user"]) = (nil, nil, nil)
+            for name in ["cert", "key", "user"] { flags[name] = nil }
         }
         if ["password", "auth-jwt-token"].contains(where: invocation.isGiven) {
             flags["user"] = nil

@@ -232,8 +232,8 @@ struct ClusterAccess {
         if let password = record.teams[place].password, try await accepts(password, of: user) {
             guard edited != nil else { return }
             return directory.surroundings.warn(
-                "the cluster rejects the password in \(team.name).env, so the file gets the one from "
-                    + "setup again; if that one has leaked, run setup renew with --lost")
+                "the cluster rejects the password in \(team.name).env, so the file gets the one "
+                    + "from setup again; if that one has leaked, run setup renew with --lost")
         }
         if let edited, try await accepts(edited, of: user) {
             return directory.record.teams[place].changePassword(to: edited)

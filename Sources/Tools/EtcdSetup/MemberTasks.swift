@@ -56,8 +56,8 @@ struct MemberTasks {
         try machines.make(readings)
         finish(
             "\(place.name) is at \(hosts); it is running, so its old certificates stay valid. "
-                + "If you replace its machine, also run: \(directory.surroundings.program) setup renew "
-                + "\(directory.shown.shellWord) \(place.name) --lost")
+                + "If you replace its machine, also run: \(directory.surroundings.program) "
+                + "setup renew \(directory.shown.shellWord) \(place.name) --lost")
     }
 
     func replaceLostKeys(of name: String) async throws {

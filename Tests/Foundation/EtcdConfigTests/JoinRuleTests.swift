@@ -17,6 +17,7 @@ private let rules: [Rejection] = [
     Rejection(
         ["--join=http://localhost:1", "--discovery-srv=example.com"],
         "--join reads the members from the running cluster; remove --discovery-srv"),
+    Rejection(["--require-auth"], "--require-auth needs --client-cert-auth or ETCD_ROOT_PASSWORD"),
     Rejection(["--join=http://localhost:1", "--proxy=on"], "--join starts a member, and --proxy"),
     Rejection(
         ["--join=http://localhost:1", "--join-user=root"],

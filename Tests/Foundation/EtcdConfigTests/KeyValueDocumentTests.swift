@@ -41,6 +41,11 @@ struct KeyValueDocumentTests {
             #expect(
                 KeyValueFile(document.bytes).values == before.values.merging([key: value]) { $1 })
             #expect(document.bytes.ranges(of: comment).count == chosen.count { $0 == comment })
+            guard (try? document.remove(key)) != nil else {
+                #expect(key == "B")
+                continue
+            }
+            #expect(KeyValueFile(document.bytes).values == before.values.filter { $0.key != key })
         }
         #expect(changed > 400)
     }

@@ -23,8 +23,8 @@ final class SetupDirectory {
     private(set) var authority: KeyPair
     private(set) var peerAuthority: KeyPair
     let surroundings: Surroundings
-    /// The passwords that the operator has written into `.env` files, by the users. They stay there,
-    /// but enter the record only when the cluster has accepted them.
+    /// The passwords that the operator has written into `.env` files, by the users. They stay
+    /// there, but enter the record only when the cluster has accepted them.
     var editedPasswords: [String: String] = [:]
     /// The configuration that a new member gets; `nil` unless `cluster.conf` was read.
     private(set) var memberConfig: ServerConfig?
@@ -36,7 +36,7 @@ final class SetupDirectory {
 
     /// Opens the directory of an existing cluster.
     ///
-    /// - Parameter needsSettings: false for a command that a mistake in `cluster.conf` must not stop.
+    /// - Parameter needsSettings: false if a mistake in `cluster.conf` must not stop the command.
     init(
         _ given: String, in surroundings: Surroundings = Surroundings(), needsSettings: Bool = true
     ) throws {

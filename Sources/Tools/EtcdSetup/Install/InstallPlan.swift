@@ -105,8 +105,8 @@ struct InstallPlan {
 
     /// Returns the new list, with all entries of the installed one.
     ///
-    /// etcd reads only one list from a file, and members check no signature of a list. So the member
-    /// itself signs one that has further entries.
+    /// etcd reads only one list from a file, and members check no signature of a list. So the
+    /// member itself signs one that has further entries.
     private func revocationList(_ new: [UInt8], at path: String) throws -> [UInt8] {
         let (own, installed) = try (RevocationList(new).serials, revokedSerials(at: path))
         if installed.isSubset(of: own) { return new }
