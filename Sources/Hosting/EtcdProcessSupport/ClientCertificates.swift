@@ -20,7 +20,6 @@ struct ClientCertificates {
     private struct Use {
         var connections: Int = 0
         var last: Int = 0
-        var hasSuccessor: Bool = false
         /// Whether it has made a connection although a newer one was known.
         var isBesideSuccessor: Bool = false
     }
@@ -30,13 +29,16 @@ struct ClientCertificates {
     private let countsShortLived: Bool
     /// By the name of the holder.
     private var uses: [String: [CertificateSummary: Use]] = [:]
+    /// The latest end among the certificates of each holder in `uses`.
+    private var newestEnds: [String: Int] = [:]
+    private var firstEnd: Int = .max
     private var count: Int = 0
     /// While the table is full, a certificate must expire before this time to get a place.
     private var latestEnd: Int = .max
 
     init(countsShortLived: Bool = false) { self.countsShortLived = countsShortLived }
 
-    /// Notes a new connection. Returns whether its certificate is new in the table.
+    /// Notes a new connection. Returns whether its certificate is the first to expire.
     mutating func open(_ certificate: CertificateSummary, now: Int) -> Bool {
         let shortest = countsShortLived ? 7 * Self.day : Self.renewedLifetimeMax
         // Each member watches its own certificates.
@@ -46,20 +48,20 @@ struct ClientCertificates {
             !certificate.name.hasPrefix(SetupUser.memberPrefix)
         else { return false }
         let name = certificate.name
-        let isNew = uses[name]?[certificate] == nil
-        if isNew { meet(certificate) }
-        guard !isNew || makeRoom(for: certificate) else { return false }
-        var use = uses[name]?[certificate] ?? Use()
-        if isNew {
-            use.hasSuccessor =
-                uses[name]?.keys.contains { $0.notAfter > certificate.notAfter } == true
+        let newestEnd = max(newestEnds[name] ?? .min, certificate.notAfter)
+        if uses[name] != nil { newestEnds[name] = newestEnd }
+        if uses[name]?[certificate] == nil {
+            guard makeRoom(for: certificate) else { return false }
+            newestEnds[name] = newestEnd
             count += 1
         }
-        use.isBesideSuccessor = use.hasSuccessor
+        var use = uses[name]?[certificate] ?? Use()
+        use.isBesideSuccessor = certificate.notAfter < newestEnd
         use.connections += 1
         use.last = now
         uses[name, default: [:]][certificate] = use
-        return isNew
+        defer { firstEnd = min(firstEnd, certificate.notAfter) }
+        return certificate.notAfter < firstEnd
     }
 
     mutating func close(_ certificate: CertificateSummary, now: Int) {
@@ -77,19 +79,17 @@ struct ClientCertificates {
                 if use.connections > 0, certificate.lifetime > Self.renewedLifetimeMax {
                     return true
                 }
-                guard use.hasSuccessor else { return now - use.last < Self.memory }
+                guard certificate.notAfter < newestEnds[certificate.name] ?? .min else {
+                    return now - use.last < Self.memory
+                }
                 return use.isBesideSuccessor && now - use.last < Self.overlap
             }
         }.filter { !$0.value.isEmpty }
         let all = uses.values.flatMap(\.keys)
+        newestEnds = newestEnds.filter { uses[$0.key] != nil }
+        firstEnd = all.map(\.notAfter).min() ?? .max
         count = all.count
         return all.sorted { ($0.notAfter, $0.serial) < ($1.notAfter, $1.serial) }
-    }
-
-    private mutating func meet(_ successor: CertificateSummary) {
-        for older in uses[successor.name]?.keys.filter({ $0.notAfter < successor.notAfter }) ?? [] {
-            uses[successor.name]?[older]?.hasSuccessor = true
-        }
     }
 
     private mutating func makeRoom(for certificate: CertificateSummary) -> Bool {
@@ -103,7 +103,10 @@ struct ClientCertificates {
         latestEnd = latest.notAfter
         guard certificate.notAfter < latestEnd else { return false }
         uses[latest.name]?[latest] = nil
-        if uses[latest.name]?.isEmpty == true { uses[latest.name] = nil }
+        if uses[latest.name]?.isEmpty == true {
+            uses[latest.name] = nil
+            newestEnds[latest.name] = nil
+        }
         count -= 1
         return true
     }

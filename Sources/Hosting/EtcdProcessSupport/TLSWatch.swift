@@ -49,8 +49,8 @@ package final class TLSWatch: Sendable {
     /// Notes that a client has connected. Returns what to call when its connection has closed.
     func noteUse(of certificate: CertificateSummary) -> @Sendable () -> Void {
         let now = Self.now
-        let isNew = clients.withLock { $0.open(certificate, now: now) }
-        if isNew, certificate.notAfter - now < Self.noticeSeconds { Task { warn() } }
+        let isFirst = clients.withLock { $0.open(certificate, now: now) }
+        if isFirst, certificate.notAfter - now < Self.noticeSeconds { Task { warn() } }
         return { [self] in clients.withLock { $0.close(certificate, now: Self.now) } }
     }
 

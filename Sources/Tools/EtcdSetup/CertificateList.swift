@@ -56,10 +56,10 @@ enum CertificateList {
         }
         let groups = Dictionary(grouping: record.issued) { "\($0.holder) \($0.kind.rawValue)" }
         for (_, group) in groups.sorted(by: { $0.key < $1.key }) {
-            rows += group.reversed().enumerated().map { age, issued in
-                row(
-                    issued.holder, issued.kind.rawValue, issued.serial, issued.end,
-                    state(of: issued, isNewest: age == 0))
+            rows += group.reversed().enumerated().compactMap { age, issued in
+                let state = state(of: issued, isNewest: age == 0)
+                if age > 0, issued.end < now, !state.hasPrefix("in use") { return nil }
+                return row(issued.holder, issued.kind.rawValue, issued.serial, issued.end, state)
             }
         }
         return ResultTable.text(["holder", "kind", "serial", "valid until", "state"], rows)

@@ -236,6 +236,9 @@ struct ClusterAccess {
                     + "from setup again; if that one has leaked, run setup renew with --lost")
         }
         if let edited, try await accepts(edited, of: user) {
+            if !ClientVariables.isPortable(edited) {
+                directory.surroundings.warn("the password \(ClientVariables.portabilityRule)")
+            }
             return directory.record.teams[place].changePassword(to: edited)
         }
         for former in team.formerPasswords ?? [] where try await accepts(former, of: user) {

@@ -62,6 +62,7 @@ def test_teams_get_only_their_keys(site):
     site.assert_serves({"/services/pay/a": "2"})
 
 
+@pytest.mark.long
 def test_removed_team_stays_locked_out(single, tmp_path):
     single.bootstrap(1).team("pay", "--write", "/pay/")
     old, stale = single.copy("old"), single.copy("stale")

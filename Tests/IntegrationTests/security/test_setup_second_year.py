@@ -261,7 +261,7 @@ def test_setting_requires_authentication(single):
     single.team("web", "--read", "/web/")
     assert "root" not in single.can("admin", "ctl user get etcd-member~m0")
 
-    # The files of an earlier build lack the setting.
+    # Without the setting, the protection is implied.
     settings.write_text(re.sub("ETCD_REQUIRE_AUTH.*\n", "", settings.read_text()))
     restart(single, 0)
     single.cannot("pay", stranger + "ctl lease grant 60", DENIED)
@@ -284,6 +284,11 @@ def test_setting_requires_authentication(single):
     restart(single, 0)
     single.cannot("pay", stranger + "ctl lease grant 60", DENIED)
     assert single.can("admin", "ctl user list").split() == ["pay", "root", "web"]
+
+    # A member with data starts, as etcd does, if its users are to log in only with passwords.
+    single.members[0].terminate()
+    single.start(0, flags=["--client-cert-auth=false"])
+    harness.eventually(lambda: single.shell("pay", "ctl put /pay/a 1").returncode == 0, 30, "a write")
 
 
 @pytest.mark.long

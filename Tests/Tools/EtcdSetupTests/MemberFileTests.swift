@@ -111,6 +111,27 @@ struct MemberFileTests {
                 client.certificate.signature, for: client.certificate))
     }
 
+    @Test("a command with a clock that is years ahead forgets no certificate")
+    func clockAhead() throws {
+        let temporary = TemporaryDirectory()
+        let first = try SetupDirectory.create(temporary.path, members: [MemberPlace("a=h")])
+            .record.issued[0]
+        let ahead = try SetupDirectory(temporary.path, in: Surroundings(now: first.end + 86_400))
+        try ahead.issueToAdministrator()
+        ahead.record.revokeCertificates(of: "root")
+        #expect(ahead.record.revoked.contains(first))
+    }
+
+    @Test(
+        "a directory whose path Compose or systemd would change is refused",
+        arguments: ["a$b", "a #b", "a\\b"])
+    func unfitPath(name: String) throws {
+        let temporary = TemporaryDirectory()
+        #expect(throws: ToolError.self) {
+            try SetupDirectory.create("\(temporary.path)/\(name)", members: [MemberPlace("a=h")])
+        }
+    }
+
     @Test("a record of format 1 opens whole")
     func format1() throws {
         let temporary = TemporaryDirectory()

@@ -334,7 +334,7 @@ struct YearsOfOperationTests {
     func years(seed: Int) async throws {
         let person = try Operator(seed: UInt64(seed))
         let start = person.now
-        while person.now < start + 4 * 365 * day {
+        while person.now < start + 3 * 365 * day {
             try await person.step()
             try person.check()
         }

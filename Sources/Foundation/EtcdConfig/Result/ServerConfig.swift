@@ -243,6 +243,9 @@ package struct ServerConfig: Sendable, Hashable {
 }
 
 extension ServerConfig {
+    /// Whether somebody can act as root after the member has enabled authentication.
+    package var admitsRoot: Bool { rootPassword != nil || clientTLS.clientCertAuth }
+
     /// `initialCluster` as log messages show it: sorted `name=url` entries, comma separated.
     package var initialClusterText: String {
         initialCluster.map { "\($0.name)=\($0.url.text)" }.sorted().joined(separator: ",")

@@ -16,7 +16,7 @@ struct ConfigValidation {
         config.rootPassword = sources.rootPassword
         config.requiresAuth = settings.isSet("require-auth") ? settings.flag("require-auth") : nil
         self.config = config
-        AuthRules(settings: settings, findings: findings).checkAdministrator(config)
+        AuthRules(settings: settings, findings: findings).checkAdministrator(config, host: host)
         ProtectionRules(settings: settings, findings: findings).checkPeerPort(config, host: host)
         problems = findings.problems
         notices = findings.notices

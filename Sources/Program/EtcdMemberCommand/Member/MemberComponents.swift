@@ -85,11 +85,10 @@ struct MemberComponents: Sendable {
         self.audit = audit
         self.admission = admission
         let auth = replica.v3.auth
-        requiresAuth =
-            config.requiresAuth
-            ?? (tls.memberUser != nil
-                || auth.isEnabled
-                    && auth.userNames.contains { $0.hasPrefix(SetupUser.memberPrefix) })
+        let isFromSetup =
+            tls.memberUser != nil
+            || auth.isEnabled && auth.userNames.contains { $0.hasPrefix(SetupUser.memberPrefix) }
+        requiresAuth = config.admitsRoot && (config.requiresAuth ?? isFromSetup)
         var settings = config.sharedSettings
         if requiresAuth, config.requiresAuth == nil {
             logger.warning("\(MemberTLS.impliedAuthWarning)")

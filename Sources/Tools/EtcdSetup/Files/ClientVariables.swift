@@ -33,6 +33,13 @@ enum ClientVariables {
         return ([commands] + variables.map { "\($0)=\($1)" }).map { $0 + "\n" }.joined()
     }
 
+    static let portabilityRule: String =
+        "has $, \\ or a blank before #, which Compose or systemd would change in a .env file"
+
+    static func isPortable(_ value: String) -> Bool {
+        !value.contains(where: "$\\".contains) && !value.contains(" #")
+    }
+
     private static func needsNoQuotes(_ value: String) -> Bool {
         !value.contains(":~")
             && value.unicodeScalars.allSatisfy {

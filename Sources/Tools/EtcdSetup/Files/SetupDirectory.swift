@@ -96,6 +96,9 @@ final class SetupDirectory {
         try files.createDirectory(given, permissions: 0o700)
         shown = given
         path = try Self.absolute(given)
+        guard ClientVariables.isPortable(path) else {
+            throw ToolError("\(path) \(ClientVariables.portabilityRule); name another directory")
+        }
         lock = try Self.claim(path)
         let names = try files.list(path).filter {
             ![DirectoryLock.fileName, "lost+found"].contains($0)
@@ -232,7 +235,6 @@ final class SetupDirectory {
     private func note(
         _ pair: KeyPair, _ kind: SetupRecord.Issued.Kind, _ holder: String, user: String
     ) {
-        record.issued.removeAll { $0.end < now && $0.kind == kind && $0.holder == holder }
         record.issued.append(
             SetupRecord.Issued(
                 kind: kind, holder: holder, user: user, serial: pair.certificate.serial,

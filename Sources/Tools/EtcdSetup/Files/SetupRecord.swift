@@ -28,7 +28,7 @@ struct SetupRecord: Codable {
         }
     }
 
-    /// A certificate that may still be valid.
+    /// A certificate. It stays in the record after its end, because a clock may be wrong.
     struct Issued: Codable {
         enum Kind: String, Codable { case admin, member, peer, team }
 

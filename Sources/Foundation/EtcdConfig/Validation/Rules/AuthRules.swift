@@ -16,15 +16,17 @@ struct AuthRules {
     let settings: Settings
     let findings: ConfigDiagnostics
 
-    /// Reports a member that would enable authentication, although nobody could then be root.
-    func checkAdministrator(_ config: ServerConfig) {
-        guard config.requiresAuth == true, config.rootPassword == nil,
-            !config.clientTLS.clientCertAuth
-        else { return }
-        findings.error(
-            "require-auth",
+    /// Reports that nobody could be root if the member enabled authentication. A member with data
+    /// starts and enables nothing, because its root may have a password.
+    func checkAdministrator(_ config: ServerConfig, host: ConfigHost) {
+        guard config.requiresAuth == true, !config.admitsRoot else { return }
+        let message =
             "--require-auth needs --client-cert-auth or \(RootPasswordSource.variable), because "
-                + "otherwise nobody could act as root")
+            + "otherwise nobody could act as root"
+        guard host.isInitialized(config.dataDirectory, config.walDirectory) else {
+            return findings.error("require-auth", message)
+        }
+        findings.warning("require-auth", "\(message); it has no effect")
     }
 
     /// Parses `--auth-token`. It rejects the same values as etcd, with etcd's message followed by
