@@ -25,7 +25,8 @@ FOLDERS = {
     "v3": "",
 }
 # What only the long tests of a folder need.
-LONG_FOLDERS = {"operations": "fish zsh", "packages": "busybox-static fish gnupg lintian rpmlint skopeo zsh",
+LONG_FOLDERS = {"operations": "fish git-lfs jq zsh",
+                "packages": "busybox-static fish gnupg lintian rpmlint skopeo zsh",
                 "security": "default-jdk-headless libcurl3-nss nss-plugin-pem"}
 # The Debian packages for the other stages.
 STAGES = {"lint": "python3-venv", "swift": "age", "smoke": "curl openssl python3-venv", "threads": "python3-venv"}

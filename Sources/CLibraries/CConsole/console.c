@@ -16,6 +16,9 @@ static const unsigned char changes_js[] = {
 static const unsigned char clients_js[] = {
 #embed "../../APIs/EtcdConsole/Page/clients.js"
 };
+static const unsigned char command_js[] = {
+#embed "../../APIs/EtcdConsole/Page/command.js"
+};
 static const unsigned char console_css[] = {
 #embed "../../APIs/EtcdConsole/Page/console.css"
 };
@@ -33,6 +36,9 @@ static const unsigned char dom_js[] = {
 };
 static const unsigned char editor_js[] = {
 #embed "../../APIs/EtcdConsole/Page/editor.js"
+};
+static const unsigned char export_js[] = {
+#embed "../../APIs/EtcdConsole/Page/export.js"
 };
 static const unsigned char feed_js[] = {
 #embed "../../APIs/EtcdConsole/Page/feed.js"
@@ -73,9 +79,6 @@ static const unsigned char place_js[] = {
 static const unsigned char plots_js[] = {
 #embed "../../APIs/EtcdConsole/Page/plots.js"
 };
-static const unsigned char preview_js[] = {
-#embed "../../APIs/EtcdConsole/Page/preview.js"
-};
 static const unsigned char rankings_js[] = {
 #embed "../../APIs/EtcdConsole/Page/rankings.js"
 };
@@ -91,20 +94,11 @@ static const unsigned char summaries_js[] = {
 static const unsigned char texts_js[] = {
 #embed "../../APIs/EtcdConsole/Page/texts.js"
 };
-static const unsigned char transfer_js[] = {
-#embed "../../APIs/EtcdConsole/Page/transfer.js"
-};
-static const unsigned char undo_js[] = {
-#embed "../../APIs/EtcdConsole/Page/undo.js"
-};
 static const unsigned char usage_js[] = {
 #embed "../../APIs/EtcdConsole/Page/usage.js"
 };
 static const unsigned char value_js[] = {
 #embed "../../APIs/EtcdConsole/Page/value.js"
-};
-static const unsigned char writer_js[] = {
-#embed "../../APIs/EtcdConsole/Page/writer.js"
 };
 
 static const struct console_file files[] = {
@@ -112,12 +106,14 @@ static const struct console_file files[] = {
     {"authors.js", authors_js, sizeof authors_js},
     {"changes.js", changes_js, sizeof changes_js},
     {"clients.js", clients_js, sizeof clients_js},
+    {"command.js", command_js, sizeof command_js},
     {"console.css", console_css, sizeof console_css},
     {"console.js", console_js, sizeof console_js},
     {"detail.js", detail_js, sizeof detail_js},
     {"difference.js", difference_js, sizeof difference_js},
     {"dom.js", dom_js, sizeof dom_js},
     {"editor.js", editor_js, sizeof editor_js},
+    {"export.js", export_js, sizeof export_js},
     {"feed.js", feed_js, sizeof feed_js},
     {"findings.js", findings_js, sizeof findings_js},
     {"folder.js", folder_js, sizeof folder_js},
@@ -131,17 +127,13 @@ static const struct console_file files[] = {
     {"overview.js", overview_js, sizeof overview_js},
     {"place.js", place_js, sizeof place_js},
     {"plots.js", plots_js, sizeof plots_js},
-    {"preview.js", preview_js, sizeof preview_js},
     {"rankings.js", rankings_js, sizeof rankings_js},
     {"search.js", search_js, sizeof search_js},
     {"stores.js", stores_js, sizeof stores_js},
     {"summaries.js", summaries_js, sizeof summaries_js},
     {"texts.js", texts_js, sizeof texts_js},
-    {"transfer.js", transfer_js, sizeof transfer_js},
-    {"undo.js", undo_js, sizeof undo_js},
     {"usage.js", usage_js, sizeof usage_js},
     {"value.js", value_js, sizeof value_js},
-    {"writer.js", writer_js, sizeof writer_js},
 };
 
 const struct console_file *console_files(size_t *count) {

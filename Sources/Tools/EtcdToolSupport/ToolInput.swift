@@ -2,14 +2,38 @@
 
 import CommandLineParser
 import Glibc
+package import RuntimeCore
 
 package enum ToolInput {
-    /// Reads standard input to its end. Blocks the calling thread.
-    package static func all() -> [UInt8] {
+    /// Reads a file or standard input to its end. Blocks the calling thread.
+    ///
+    /// - Parameters:
+    ///   - path: `-` for standard input.
+    ///   - check: gets the first MiB of a longer input, and may refuse it.
+    /// - Throws: also if the input exceeds `InputLimit`.
+    package static func all(
+        of path: String = "-", check: (Bytes) throws(ToolError) -> Void = { _ in }
+    ) throws(ToolError) -> [UInt8] {
+        let name: String = path == "-" ? "standard input" : path
+        let file: Int32 = path == "-" ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC)
+        if file < 0 { throw ToolError("open \(path): \(String(cString: strerror(errno)))") }
+        defer { if path != "-" { close(file) } }
+        var info = stat()
+        let size: Int = fstat(file, &info) == 0 ? info.st_size : 0
+        if size > InputLimit.bytesMax { throw InputLimit.error(name) }
         var input: [UInt8] = []
+        input.reserveCapacity(size)
         var part = [UInt8](repeating: 0, count: 64 << 10)
-        while let count = try? read(into: &part), count > 0 { input += part.prefix(count) }
-        return input
+        while true {
+            let count: Int
+            do throws(ValueError) { count = try read(into: &part, from: file, name) } catch {
+                throw ToolError("\(error)")
+            }
+            if count == 0 { return input }
+            input += part.prefix(count)
+            if input.count > InputLimit.bytesMax { throw InputLimit.error(name) }
+            if (input.count - count..<input.count).contains(1 << 20) { try check(Bytes(input)) }
+        }
     }
 
     /// Reads a line, and returns it without the line feed, which the last line may lack.
@@ -40,9 +64,12 @@ package enum ToolInput {
     }
 
     /// Returns the number of bytes that were read; 0 at the end of the input.
-    private static func read(into buffer: inout [UInt8]) throws(ValueError) -> Int {
+    private static func read(
+        into buffer: inout [UInt8], from file: Int32 = STDIN_FILENO,
+        _ name: String = "standard input"
+    ) throws(ValueError) -> Int {
         while true {
-            let count = Glibc.read(STDIN_FILENO, &buffer, buffer.count)
+            let count = Glibc.read(file, &buffer, buffer.count)
             if count >= 0 { return count }
             switch errno {
             case EINTR: continue
@@ -50,7 +77,7 @@ package enum ToolInput {
             case EAGAIN: waitForInput(milliseconds: -1)
             case let code:
                 let reason = ToolError.lowered(String(cString: strerror(code)))
-                throw ValueError("read standard input: \(reason)")
+                throw ValueError("read \(name): \(reason)")
             }
         }
     }

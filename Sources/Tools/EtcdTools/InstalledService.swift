@@ -56,6 +56,6 @@ package enum InstalledService {
     }
 
     private static func output(of command: String) -> String {
-        ShellCommand(line: "exec 2>/dev/null; \(command)").output
+        ShellCommand(line: command).output
     }
 }

@@ -1,9 +1,10 @@
-"""What the console does with a whole folder of v3 keys: its list, its recent changes and their
-undo, the search in names, export and import."""
+"""What the console does with a whole folder of v3 keys: its list, its recent changes, the
+search in names, the export, and the commands for an undo and an import."""
 
 import base64
 import hashlib
 import json
+from urllib.parse import quote_from_bytes
 
 import pytest
 
@@ -43,13 +44,8 @@ def texts(page, selector):
     return page.evaluate(f"[...document.querySelectorAll({json.dumps(selector)})].map(each => each.textContent)")
 
 
-def groups(page):
-    """Returns the headings of the lists in the dialog."""
-    return texts(page, "dialog .content > details > summary")
-
-
 def confirm(page):
-    page.wait("!document.querySelector('dialog .primary').hidden")
+    page.wait("document.querySelector('dialog .primary')")
     page.evaluate("document.querySelector('dialog .primary').click()")
 
 
@@ -58,28 +54,33 @@ def close(page):
     page.wait("!document.querySelector('dialog')")
 
 
+def command(page):
+    page.wait("document.querySelector('dialog pre')")
+    (line,) = texts(page, "dialog pre")
+    close(page)
+    return line
+
+
+def run(line, *flags, code=0, directory="."):
+    """Runs a command that the page has shown, and answers its question."""
+    line = line.replace("etcd-swift ctl", " ".join([harness.OURS, "ctl", *flags]), 1)
+    result = harness.run(["bash", "-c", f"cd {directory} && TMPDIR=. {line}"], data="y\n")
+    assert result.returncode == code, result
+
+
 def undo(page, index):
-    """Clicks the button of an entry of the recent changes."""
+    """Returns the command that undoes an entry of the recent changes."""
     page.wait(f"document.querySelectorAll('.revisions header button')[{index}]")
     page.evaluate(f"document.querySelectorAll('.revisions header button')[{index}].click()")
+    return command(page)
 
 
-def undo_range(page, first, last):
-    page.wait("document.querySelector('.range')")
-    page.evaluate(f"document.querySelectorAll('.range input').forEach((each, at) => each.value = {[first, last]}[at])")
-    page.click("Undo this range")
-
-
-def choose(page, content):
-    """Chooses a file for the import, with this text or these entries."""
-    text = content if isinstance(content, str) else json.dumps({"keys": content})
-    page.wait("document.querySelector('.tools input')")
-    page.evaluate(f"""{{
-        const input = document.querySelector('.tools input'), transfer = new DataTransfer();
-        transfer.items.add(new File([{json.dumps(text)}], 'keys.json'));
-        input.files = transfer.files;
-        input.dispatchEvent(new Event('change'));
-    }}""")
+def restore(page, key):
+    """Clicks the button of the newest change of a key that has one."""
+    found = (f"[...document.querySelectorAll('.rows li')].find(each => each.firstChild.textContent == '{key}'"
+             " && each.querySelector('button'))")
+    page.wait(found)
+    page.evaluate(f"{found}.querySelector('button').click()")
 
 
 def intercept(page, part, action):
@@ -182,8 +183,8 @@ def test_live_v2_directories(visit, member):
     assert texts(page, ".entries li") == []
 
 
-def test_restoration(visit, member):
-    """A deleted folder is found from its parent. Restoring it skips leased keys and keeps newer values."""
+def test_restoration(visit, member, tmp_path):
+    """A deleted folder is found from its parent. One key is restored by the page, and all by the command."""
     fill(member, (f"/site/shop/{number:03}" for number in range(300)))
     put_leased(member, "/site/shop/lock", "held")
     page = visit(member, "#v3:/site/shop/")
@@ -202,64 +203,60 @@ def test_restoration(visit, member):
     assert texts(page, ".revisions summary") == [
         "301 keys deleted", "44 keys written", "128 keys written", "128 keys written"]
     page.wait(r"/, 20\d\d|time unknown/.test(document.querySelector('.revisions time').textContent)")
-    undo(page, 1)
-    page.wait_text("To create: 299")
-    for text in (f"Undo revision {mistake:,}", "The key had a lease.", "The key has changed again since."):
-        assert text in page.text()
-    put(member, "/site/shop/200", "meanwhile")
-    confirm(page)
-    page.wait_text("Keys written: 298 of 301.")
-    assert groups(page) == ["Not written (changed since the preview): 1", "Skipped: 2", "Written: 298"]
-    assert stored(member, "/site/") == {
-        b"/site/shop/%03d" % number: {0: b"newer", 200: b"meanwhile"}.get(number, b"v") for number in range(300)}
-    close(page)
-    # Restores one key of the revision, and overwrites its newer value on purpose.
-    page.wait_text("301 keys deleted")
+    line = undo(page, 1)
+    assert line == f"etcd-swift ctl --endpoints {member.client} undo --revision {mistake} --prefix /site/"
     page.evaluate("document.querySelector('summary.lost').click()")
-    page.wait("document.querySelector('summary.lost + div button')")
-    page.evaluate("document.querySelector('summary.lost + div button').click()")
-    page.wait_text("- newer")
+    restore(page, "/site/shop/001")
     confirm(page)
-    page.wait_text("Keys written: 1 of 1.")
-    assert stored(member, "/site/shop/000") == {b"/site/shop/000": b"v"}
+    page.wait("!document.querySelector('dialog') && document.querySelectorAll('.revisions > li').length == 7")
+    assert stored(member, "/site/") == {b"/site/shop/000": b"newer", b"/site/shop/001": b"v"}
+    run(line, code=1, directory=tmp_path)
+    assert stored(member, "/site/") == {
+        b"/site/shop/%03d" % number: b"v" if number else b"newer" for number in range(300)}
 
 
-def test_undo_of_a_range(visit, member):
-    """Only the keys of these revisions in the folder get their earlier state, unless they have changed since."""
-    fill(member, (f"/app/{name}" for name in ("twice", "deleted", "newer", "again", "password")), "old")
-    first = put(member, "/app/twice", "wrong")
-    fill(member, [*(f"/app/{name}" for name in ("twice", "newer", "created", "raced", "brief")), "/apple"], "worse")
-    put_leased(member, "/app/lock", "held")
-    for name in ("brief", "again", "deleted"):
-        last = delete(member, f"/app/{name}")
-    fill(member, ["/app/password", "/app/newer", "/app/again"], "new")
-    delete(member, "/app/again")
-    page = visit(member, "#v3:/app/")
+@pytest.mark.long
+def test_restoration_of_one_key(visit, member):
+    """It overwrites only the value that it has shown, and no lease ends or returns."""
+    put_leased(member, "/one/had", "held")
+    fill(member, ["/one/has", "/one/raced"], "old")
+    delete(member, "/one/had")
+    put_leased(member, "/one/has", "held")
+    put(member, "/one/raced", "wrong")
+    page = visit(member, "#v3:/one/")
     page.click("Recent changes")
-    undo_range(page, first, last + 3)
-    page.wait_text(f"The newest revision is {last + 2:,}.")
-    close(page)
-    undo_range(page, last, first)
-    page.wait_text("Keys that did not exist before, and will be deleted: 2.")
-    assert groups(page) == ["To delete: 2", "To change: 1", "To create: 1", "Skipped: 3", "Unchanged: 1"]
-    put(member, "/app/raced", "meanwhile")
+    for key in ("/one/had", "/one/has"):
+        restore(page, key)
+        page.wait_text("The key had or has a lease.")
+        close(page)
+    restore(page, "/one/raced")
+    page.wait_text("- wrong")
+    put(member, "/one/raced", "meanwhile")
     confirm(page)
-    page.wait_text("Keys written or deleted: 3 of 7.")
-    assert stored(member, "/app") == {
-        b"/app/twice": b"old", b"/app/deleted": b"old", b"/app/newer": b"new", b"/app/password": b"new",
-        b"/app/raced": b"meanwhile", b"/app/lock": None, b"/apple": b"worse"}
-    close(page)
-    # This is the shortest run of revisions that the page shows as one entry.
-    keys = [f"/app/routes/{number:02}" for number in range(51)]
-    fill(member, keys)
-    for key in keys:
-        delete(member, key)
-    page.click("Recent changes")
-    page.wait_text("51 keys deleted")
-    undo(page, 0)
-    confirm(page)
-    page.wait_text("Keys written: 51 of 51.")
-    assert stored(member, "/app/routes/") == {key.encode(): b"v" for key in keys}
+    page.wait_text("The key has changed in the meantime.")
+    assert stored(member, "/one/") == {b"/one/has": None, b"/one/raced": b"meanwhile"}
+
+
+@pytest.mark.long
+def test_names_stay_text_in_commands(start, visit, tmp_path):
+    member = start(flags=["--console", "read-write"])
+    prefixes = [b"it's $(touch x) `y`!/", b"-a/", b"\xff\n'\\/", "值/".encode(), b""]
+    for prefix in prefixes:
+        put(member, prefix + b"key", "old")
+        put(member, prefix + b"key", "wrong")
+    enable_users(member)
+    page = visit(member, "#v3:")
+    page.expects_failed_requests = True
+    log_in(page, "root", "r")
+    for prefix in reversed(prefixes):
+        page.wait("document.querySelector('.tools')")
+        page.evaluate(f"location.hash = '#v3:{quote_from_bytes(prefix)}'")
+        page.wait("document.querySelector('.tool').hidden")
+        page.click("Recent changes")
+        run(undo(page, 0), "--password", "r", directory=tmp_path)
+    values = harness.run([harness.OURS, "ctl", "--endpoints", member.client, "--user", "root:r", "get", "--prefix", "",
+                          "--print-value-only"])
+    assert values.stdout.split() == ["old"] * len(prefixes) and not list(tmp_path.glob("x"))
 
 
 def test_later_changes_are_not_part_of_a_script(visit, member):
@@ -281,7 +278,7 @@ def test_later_changes_are_not_part_of_a_script(visit, member):
 
 @pytest.mark.long
 @pytest.mark.parametrize("count, others", [(300, 0), (600, 1)])
-def test_undo_of_a_script(visit, member, count, others):
+def test_undo_of_a_script(visit, member, tmp_path, count, others):
     """Single deletions in a row are one entry, also across windows of revisions and between writes elsewhere."""
     prefix = f"/script{count}/"
     keys = [f"{prefix}{number:04}" for number in range(count)]
@@ -295,9 +292,7 @@ def test_undo_of_a_script(visit, member, count, others):
     page.click("Recent changes")
     page.wait_text(f"{count:,} keys deleted")
     assert texts(page, ".revisions b")[1] == f"Revisions: {revisions[0]:,} to {revisions[-1]:,}"
-    undo(page, 1)
-    confirm(page)
-    page.wait_text(f"Keys written: {count:,} of {count:,}.")
+    run(undo(page, 1), directory=tmp_path)
     assert stored(member, prefix) == {**{key.encode(): b"v" for key in keys}, f"{prefix}password".encode(): b"new"}
 
 
@@ -314,7 +309,7 @@ def test_older_changes(visit, member):
     assert texts(page, ".revisions b") == [f"Revision: {each:,}" for each in reversed(revisions[2:])]
     assert "may be missing" not in page.text()
     page.expects_failed_requests = True
-    undo(page, 57)
+    page.evaluate("[...document.querySelectorAll('.rows button')].at(-1).click()")
     page.wait_text("etcd-swift ctl undo --from-backup can restore them from a backup.")
 
 
@@ -393,7 +388,7 @@ def test_search(visit, member):
     assert texts(page, ".found a") == [f"/names/{each:04}/Needle" for each in range(0, 2100, 10)]
 
 
-def test_export_and_import(visit, member):
+def test_export_and_import(visit, member, tmp_path):
     fill(member, (f"/file/{number:03}" for number in range(200)))
     put(member, b"/file/\xff", "\ufeff一\r\n")
     put(member, "/file/binary", b"\0\xff")
@@ -410,7 +405,8 @@ def test_export_and_import(visit, member):
     page.wait_text("Save the file")
     text = page.evaluate("file.text()")
     lines = text.split("\n")
-    assert lines[:2] == [f'{{"revision":{revision},"keys":[', '{"key":"/file/000","value":"v"},']
+    assert lines[:2] == [f'{{"revision":{revision},"selected":{{"key":"/file/","range_end":"/file0"}},"keys":[',
+                         '{"key":"/file/000","value":"v"},']
     assert lines[-6:] == [
         '{"key":"/file/binary","value_base64":"AP8="},', '{"key":"/file/lock","value":"","leased":true},',
         '{"key":"/file/z","value":"old"},', '{"key_base64":"L2ZpbGUv/w==","value":"\ufeff一\\r\\n"}', "]}", ""]
@@ -419,93 +415,11 @@ def test_export_and_import(visit, member):
     delete(member, "/file/lock")
     put(member, b"/file/\xff", "other")
     put(member, "/file/extra", "stays")
-    put_leased(member, "/file/000", "v")
-    choose(page, text)
-    page.wait_text("The key has a lease now. It will lose the lease, and no longer expire.")
-    assert groups(page) == ["To change: 3", "To create: 100", "Skipped: 1", "Unchanged: 100"]
-    assert "- new\n+ old\n" in texts(page, ".difference")
-    confirm(page)
-    page.wait_text("Keys written: 103 of 104.")
+    (tmp_path / "FILE.json").write_text(text)
+    page.click("Import")
+    run(command(page), directory=tmp_path)
     del before[b"/file/lock"]
     assert stored(member, "/file/") == {**before, b"/file/extra": b"stays"}
-
-
-@pytest.mark.long
-def test_invalid_files(visit, member):
-    page = visit(member, "#v3:/invalid/")
-    good = {"key": "/invalid/a", "value": "", "unknown": 1}
-    encoded = {"key": b64("/invalid/a"), "value": b64("v")}
-    dump = "The file is a dump of etcd, not an export. etcd-swift ctl import reads such dumps unchanged."
-    for content, text in [
-            ("{", "The file is not JSON"), ("[]", "The file has no list named keys."),
-            (json.dumps({"kvs": [encoded]}), dump), (json.dumps({"header": {}, "keys": [encoded]}), dump),
-            (json.dumps({"action": "get", "node": {"dir": True, "nodes": [good]}}), dump),
-            *(([good, {**encoded, mark: 2}], dump)
-              for mark in ("create_revision", "mod_revision", "createRevision", "modRevision")),
-            ([good, None], "Entry 2: The entry needs either key or key_base64."),
-            ([good, {"key": "b"}], "Entry 2 (b): The entry needs either value or value_base64."),
-            ([good, {"key": "", "value": ""}], "Entry 2: The key is empty."),
-            ([good, {"key": "b", "value": 1}], "Entry 2 (b): value is not a valid string."),
-            ([good, {"key": "b", "value": "\ud800"}], "Entry 2 (b): value is not a valid string."),
-            ([good, {"key": "b", "value_base64": "A"}], "Entry 2 (b): value_base64 is not valid Base64."),
-            ([good, {"key_base64": b64("/invalid/a"), "value": ""}], "Entry 2 (/invalid/a): The key occurs twice.")]:
-        choose(page, content)
-        page.wait_text(text)
-        assert page.evaluate("document.querySelector('dialog .primary').hidden")
-        close(page)
-    assert stored(member, "/invalid/") == {}
-
-
-def test_lost_response(visit, member):
-    """The import reports the result of keys without a response as unknown, and does not write the remaining keys."""
-    entries = [{"key": f"/lost/{number}", "value": "v"} for number in range(300)]
-    page = visit(member, "#v3:/lost/")
-    choose(page, entries)
-    intercept(page, "request_put", "if (count == 2) throw new TypeError('lost');")
-    page.evaluate("{ const real = URL.createObjectURL; URL.createObjectURL = blob => real(window.file = blob); }")
-    confirm(page)
-    page.wait_text("Start again to preview the keys that still differ")
-    assert groups(page) == [
-        "Result unknown: 128", "Not written (stopped early): 44", "Written: 128"]
-    assert json.loads(page.evaluate("window.file.text()"))["keys"] == entries[128:]
-    close(page)
-    choose(page, entries)
-    page.wait_text("To create: 44")
-
-
-@pytest.mark.long
-def test_limits(start, visit):
-    """The member has low limits, and the user may read one folder and write a part of it."""
-    member = start(flags=["--console", "read-write", "--quota-backend-bytes", str(2 << 20), "--max-txn-ops", "10"])
-    fill(member, (f"/own/large/{number}" for number in range(100)), "x" * 10_000, count=10)
-    delete(member, "/own/large/")
-    fill(member, (f"/own/small/{part}/{number}" for part in "ab" for number in range(15)), count=10)
-    delete(member, "/own/small/")
-    put(member, "/secret", "two")
-    for path, fields in [
-            ("role/add", {"name": "own"}),
-            ("role/grant", {"name": "own", "perm": {"permType": "READ", **below("/own/")}}),
-            ("role/grant", {"name": "own", "perm": {"permType": "WRITE", **below("/own/small/a/")}}),
-            ("user/add", {"name": "ann", "password": "a"}), ("user/grant", {"user": "ann", "role": "own"})]:
-        assert member.gateway("auth/" + path, **fields).status == 200
-    harness.eventually(lambda: int(member.request("GET", "/console/status").json()["members"][0]["status"][
-        "dbSizeInUse"]) > 1_000_000, 30, "the size of the keys")
-    enable_users(member)
-    page = visit(member, "#v3:/own/")
-    page.expects_failed_requests = True
-    log_in(page, "ann", "a")
-    page.click("Recent changes")
-    page.wait_text("These are the changes")
-    assert "may be missing" not in page.text()
-    undo(page, 4)
-    page.wait_text("Nothing was written: the keys need 1.1 MB")
-    assert page.evaluate("document.querySelector('dialog .primary').hidden")
-    close(page)
-    undo(page, 0)
-    confirm(page)
-    page.wait_text("Keys written: 15 of 30.")
-    assert groups(page) == ["Not written (rejected by the member): 15", "Written: 15"]
-    page.wait_text("small/")
 
 
 @pytest.mark.long
@@ -516,23 +430,4 @@ def test_read_only(start, visit):
     page = visit(member, "#v3:")
     page.click("Recent changes")
     page.wait_text("These are the changes")
-    assert texts(page, ".tools button, .revisions button, .range") == ["Recent changes", "Search names", "Export"]
-
-
-@pytest.mark.long
-def test_token_becomes_invalid_while_writing(start, visit):
-    """The page shows the outcome after the user has authenticated again."""
-    member = start(flags=["--console", "read-write"])
-    enable_users(member)
-    page = visit(member, "#v3:/")
-    page.expects_failed_requests = True
-    log_in(page, "root", "r")
-    choose(page, [{"key": f"/{number}", "value": "v"} for number in range(200)])
-    change = json.dumps({"name": "root", "password": "new"})
-    intercept(page, "request_put",
-              f"if (count == 1) await real('../v3/auth/user/changepw', {{ ...options, body: '{change}' }});")
-    confirm(page)
-    log_in(page, "root", "new")
-    page.wait("!document.querySelector('.login')")
-    page.wait_text("Keys written: 128 of 200.")
-    assert groups(page) == ["Not written (stopped early): 72", "Written: 128"]
+    assert texts(page, ".tools button, .revisions button") == ["Recent changes", "Search names", "Export"]

@@ -95,7 +95,7 @@ def test_recipe_with_git(place):
     promoted = place.ctl("import", *prod, "--prune", "--yes")
     assert place.ctl("diff", *prod).stdout == b""
     place.write("copy", {"_new": b"etcd lists it only by its name"})
-    place.ctl("export", "--prefix", "/prod/pay/", "--dir", "copy")
+    place.ctl("export", "--prefix", "/prod/pay/", "--dir", "copy", "--yes")
     assert place.files("copy") == edited
     assert (place.keys("/prod/")["pay/instance"], place.keys("/prod/")["payroll/key"]) == (b"alive", b"other")
     place.undo(promoted)

@@ -28,7 +28,7 @@ struct KeyDirectoryTests {
     /// Exports the keys, and returns the error if there is one.
     @discardableResult
     private func export(_ keys: KeySet, past: KeySet = KeySet()) async -> String? {
-        let export = DirectoryExport(prefix: prefix, cluster: "c") { _ in
+        let export = DirectoryExport(prefix: prefix, cluster: "c", asks: false) { _ in
             past.pairs.mapValues { [$0.value] }
         }
         do throws(ToolError) { _ = try await export.write(keys, to: path) } catch {
@@ -82,6 +82,7 @@ struct KeyDirectoryTests {
                 #expect(names.contains { error.contains(Bytes($0.bytes).text) })
             } else {
                 last = wanted
+                last.pairs = wanted.pairs.filter { !$0.key.namesV2Directory }
             }
             #expect(try read() == last.pairs)
             let directories = try KeyDirectory(path).list().directories

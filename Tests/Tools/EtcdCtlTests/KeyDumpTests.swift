@@ -47,7 +47,9 @@ struct KeyDumpTests {
         #expect(try KeyFile(dump.dropLast() + "]}".utf8, name: "file").keys.pairs == keys.pairs)
         var file = KeyFile(keys: keys)
         file.notes = "a \"note\"\n"
-        #expect(try KeyFile(file.bytes, name: "file").keys.pairs == keys.pairs)
+        file.selection = KeyArguments(key: bytes(1...3), end: bytes(0...3))
+        let copy = try KeyFile(file.bytes, name: "file")
+        #expect(copy.keys.pairs == keys.pairs && copy.selection == file.selection)
     }
 
     @Test("a list of entries, or a filtered response, is not taken for all keys")
@@ -73,6 +75,7 @@ struct KeyDumpTests {
             """#)
         #expect(file.keys.pairs.mapValues(\.lease) == [Bytes("/a"): 0, Bytes("/s/x"): 1])
         #expect(file.directories.map(\.text) == ["/e/"] && file.isV2Listing)
+        #expect(file.selection == KeyArguments(prefix: Bytes("/")) && file.lacksHidden)
     }
 
     @Test("an export is read among its own messages, and with any line endings")
@@ -95,6 +98,9 @@ struct KeyDumpTests {
             (#"{"kvs":[{"key":"L2E=","value":"MQ=="}],"more":true,"count":"9"}"#, "1 of 9"),
             (#"{"kvs":[{"key":"L2E=","version":1}],"count":1}"#, "--keys-only"),
             (#"{"keys":[{"key":"L2E=","value":"MQ=="}]}"#, "paths in base64"),
+            (#"{"keys":[{"key":"a","flags":0,"value":"MQ=="}]}"#, "Consul"),
+            (#"[{"key":"a","flags":0,"value":"MQ=="}]"#, "Consul"),
+            (#"{"selected":{"key":"/a"},"keys":[]}"#, "range_end"),
             (#"{"header":{},"count":3}"#, "without keys"),
             (#"{"kvs":[{"key":"/a","value":"1"}]}"#, "base64 in entry 1"),
             (#"{"kvs":[{"key":"L2E=","value":"MQ=="},{"key":"L2E="}]}"#, "repeats the key /a"),

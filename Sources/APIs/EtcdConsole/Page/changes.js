@@ -1,11 +1,13 @@
-// The list of recent changes below a folder, with the buttons that undo them.
+// The list of recent changes below a folder, with the buttons that restore a key, or show an undo.
 
 import { authorLabel } from './authors.js';
+import { showCommand, word } from './command.js';
+import { difference } from './difference.js';
 import { button, h, moment, number, readable } from './dom.js';
+import { dialog, notice } from './editor.js';
 import { changesOf, Compacted, namesMax, newestRevision, Past, unconfirmed } from './history.js';
-import { paged, preview } from './preview.js';
+import { v3 } from './stores.js';
 import { t } from './texts.js';
-import { restoration, undo } from './undo.js';
 
 /** The number of revisions to search before the page asks whether to continue with older ones. */
 const stepMin = 50_000;
@@ -38,16 +40,16 @@ function authorsText({ authors }) {
     return all.length > namesMax ? `${names} ${t('and {0} more', number(all.length - namesMax))}` : names;
 }
 
-/** Returns the form for a range of revisions, which calls `choose` with its ends in ascending order. */
-function rangeForm(choose) {
-    const fields = [0, 1].map(() => h('input', { type: 'number', min: '1', required: true, inputmode: 'numeric' }));
-    function onsubmit(event) {
-        event.preventDefault();
-        const ends = fields.map((field) => field.valueAsNumber);
-        choose(Math.min(...ends), Math.max(...ends));
+/** A list that makes its rows a page at a time. */
+function paged(items, row) {
+    const list = h('ul', { class: 'rows' });
+    const more = button(t('Show more'), extend);
+    function extend() {
+        list.append(...items.slice(list.childElementCount, list.childElementCount + 2 * pageMax).map(row));
+        more.hidden = list.childElementCount === items.length;
     }
-    const labels = [h('label', {}, t('From revision'), fields[0]), h('label', {}, t('To revision'), fields[1])];
-    return h('form', { class: 'range', onsubmit }, labels, h('button', {}, t('Undo this range')));
+    extend();
+    return h('div', { class: 'paged' }, list, more);
 }
 
 /** The tool that lists the revisions with changes below a prefix, the newest first. */
@@ -64,7 +66,6 @@ export class RecentChanges {
         this.#tool = tool;
         this.#task = tool.task(t('Show older changes'), (stop) => this.#load(stop));
         this.elements = [this.#doubt, this.#list, this.#state, this.#task.controls];
-        if (tool.isWritable()) this.elements.push(rangeForm((from, to) => this.#undo(from, to)));
         this.#task.start();
     }
 
@@ -72,17 +73,27 @@ export class RecentChanges {
         const title = from === to
             ? t('Undo revision {0}', number(to))
             : t('Undo the revisions {0} to {1}', number(from), number(to));
-        this.#preview(title, t('Undo'), (stop) => undo(this.#tool.prefix, from, to, stop));
+        const { prefix } = this.#tool, revisions = from === to ? to : `${from}..${to}`;
+        const separator = /^(-|true$|false$)/i.test(prefix) ? '-- ' : '';
+        showCommand(title, `undo --revision ${revisions} --prefix ${separator}${word(prefix)}`);
     }
 
-    #restore(change) {
-        const title = t('Restore the value before revision {0}', number(change.revision));
-        this.#preview(title, t('Restore'), (stop) => restoration(this.#tool.prefix, change, stop));
-    }
-
-    #preview(title, verb, prepare) {
-        const explaining = (stop) => prepare(stop).catch((failure) => Promise.reject(explained(failure)));
-        preview(title, verb, explaining, () => this.#restart());
+    /** Offers to write the value that one change has replaced, even if the key has changed again. */
+    async #restore({ key, revision }) {
+        const title = t('Restore the value before revision {0}', number(revision));
+        const fields = [h('p', { class: 'mono' }, readable(key))];
+        try {
+            const [old, now] = await Promise.all([v3.get(key, revision - 1), v3.get(key)]);
+            // A value with a lease belongs to the holder of that lease.
+            if (Number(old.lease) || Number(now?.lease)) throw new Error(t('The key had or has a lease.'));
+            dialog(title, t('Restore'), [...fields, ...difference(now?.value ?? '', old.value)], async () => {
+                const isDone = await v3.put(key, old.value, now) || (await v3.get(key))?.value === old.value;
+                if (!isDone) throw new Error(t('The key has changed in the meantime.'));
+                this.#restart();
+            });
+        } catch (failure) {
+            notice(title, ...fields, h('p', { class: 'bad', role: 'alert' }, explained(failure).message));
+        }
     }
 
     #restart() {

@@ -38,6 +38,11 @@ export function dialog(title, verb, fields, action) {
     return box;
 }
 
+/** Shows a dialog that can only be closed. */
+export function notice(title, ...content) {
+    dialog(title, t('Close'), content, () => {}).querySelector('footer button').remove();
+}
+
 export const isEditable = (record) => !record.isLossy && toText(record.value) !== undefined;
 
 /**

@@ -1,11 +1,11 @@
 // The tools for a folder of v3 keys: their buttons, and the panel that shows one of them.
 
 import { RecentChanges } from './changes.js';
+import { showCommand } from './command.js';
 import { button, h, readable } from './dom.js';
-import { showUnread } from './preview.js';
+import { exportFolder } from './export.js';
 import { search } from './search.js';
 import { t } from './texts.js';
-import { exportFolder, importFile } from './transfer.js';
 
 /**
  * Runs work that the user can stop and resume, until `signal` aborts it. `work(stop)` returns whether there
@@ -32,16 +32,6 @@ function task(text, work, signal) {
         Object.assign(control, { textContent: text, hidden: !hasMore });
     }
     return { start, controls: h('footer', {}, loading, problem, control) };
-}
-
-/** Returns the button that asks for a file and passes it to `take`, and its hidden field. */
-function fileChooser(label, take) {
-    const field = h('input', { type: 'file', accept: '.json,application/json', hidden: true });
-    field.addEventListener('change', () => {
-        if (field.files.length) take(field.files[0]);
-        field.value = '';
-    });
-    return [field, button(label, () => field.click())];
 }
 
 /** Returns the tools for the prefix of `place`. `refresh` reads the list of the folder again. */
@@ -78,8 +68,7 @@ export function folderTools(place, isWritable, refresh) {
         changesOf(),
         opener(t('Search names'), search),
         opener(t('Export'), exportFolder),
-        isWritable() && fileChooser(t('Import'), (file) => importFile(file, place.prefix, refresh)),
+        isWritable() && button(t('Import'), () => showCommand(t('Import'), 'import FILE.json')),
     );
-    showUnread();
     return { panel, bar, changesOf, close };
 }

@@ -2,9 +2,18 @@
 // So the changes are read in windows of revisions, the newest window first.
 
 import { closed, responseMilliseconds, socket, stream } from './api.js';
+import { size } from './dom.js';
 import { below, v3 } from './stores.js';
 import { t } from './texts.js';
-import { bytesOf, heldBytesMax, tooLarge } from './writer.js';
+
+/** The most bytes of keys and values that the page keeps in memory for one list or export. */
+export const heldBytesMax = 64 << 20;
+export const bytesOf = ({ key, value = '' }) => key.length + value.length + 64;
+
+export const tooLarge = (command) =>
+    new Error(
+        t('This is more than the page can hold ({0}). Use {1}.', size(heldBytesMax), `etcd-swift ctl ${command}`),
+    );
 
 /** The most revisions that are kept of one window. */
 const revisionsMax = 1000;
@@ -247,19 +256,15 @@ export async function newestRevision(prefix) {
     return (await v3.ranges([{ ...below(prefix), count_only: true }])).revision;
 }
 
-/** Calls `take` with the changes of the revisions `from` to `to`. Returns whether it is certain that these were all. */
-export const readChanges = (prefix, from, to, take, signal) =>
-    watch(prefix, from, (response) => deliver(response, to, take), signal);
-
 /** Returns all changes of the revisions `from` to `to`, the oldest first. Fails if some may be missing. */
 export async function changesOf(prefix, from, to, signal) {
     const changes = [];
     let bytes = 0;
     function take(change) {
         bytes += bytesOf(change);
-        if (bytes > heldBytesMax) throw tooLarge('undo');
+        if (bytes > heldBytesMax) throw tooLarge('history');
         changes.push(change);
     }
-    if (!await readChanges(prefix, from, to, take, signal)) throw new Error(unconfirmed());
+    if (!await watch(prefix, from, (response) => deliver(response, to, take), signal)) throw new Error(unconfirmed());
     return changes;
 }

@@ -42,6 +42,14 @@ struct YAMLMapping {
     }
 }
 
+package enum YAMLSyntax {
+    /// Returns why a text is not YAML; `nil` if it is.
+    package static func flaw(in text: [UInt8]) -> String? {
+        do throws(ValueError) { try YAMLParser(text).checkSyntax() } catch { return "\(error)" }
+        return nil
+    }
+}
+
 /// Parses the first document of a text. Can be used once.
 final class YAMLParser {
     private struct Event {
@@ -106,6 +114,23 @@ final class YAMLParser {
             following = try? next()
         }
         return root
+    }
+
+    /// Reads all documents without building them, and throws at the first error of the syntax.
+    fileprivate func checkSyntax() throws(ValueError) {
+        var names: Set<String> = []
+        var depth = 0
+        while let event = try next(before: YAML_STREAM_END_EVENT) {
+            if let anchor = event.anchor { names.insert(anchor) }
+            switch event.type {
+            case YAML_SEQUENCE_START_EVENT, YAML_MAPPING_START_EVENT: depth += 1
+            case YAML_SEQUENCE_END_EVENT, YAML_MAPPING_END_EVENT: depth -= 1
+            case YAML_ALIAS_EVENT where !names.contains(event.text):
+                throw ValueError("line \(event.line): unknown anchor '\(event.text)' referenced")
+            default: break
+            }
+            try check(depth: depth, event)
+        }
     }
 
     private func node(_ event: Event, depth: Int) throws(ValueError) -> YAMLNode {

@@ -27,8 +27,12 @@ struct V2Keys: Sendable {
     /// Returns the value: the second argument, or standard input if there is none.
     func value() throws(V2CommandError) -> Bytes {
         let arguments = invocation.arguments
-        let value = arguments.count > 1 ? ExactText.bytes(arguments[1]) : Bytes(ToolInput.all())
-        if arguments.count < 2, value.isEmpty {
+        if arguments.count > 1 { return ExactText.bytes(arguments[1]) }
+        let value: Bytes
+        do throws(ToolError) { value = Bytes(try ToolInput.all()) } catch {
+            throw .failure(error.message, exitCode: V2CommandError.badArguments)
+        }
+        if value.isEmpty {
             throw .failure("value required", exitCode: V2CommandError.badArguments)
         }
         return value

@@ -62,7 +62,7 @@ enum PutCommand {
         if arguments.count > 1 {
             value = ExactText.bytes(arguments[1])
         } else if !keepsValue {
-            value = readsValue ? Bytes(ToolInput.all()) : .empty
+            value = readsValue ? Bytes(try ToolInput.all()) : .empty
             if value.isEmpty { throw .arguments(usage) }
         }
         let lease: Int64
@@ -143,6 +143,11 @@ struct KeyArguments: Sendable, Equatable {
     init(key: Bytes, end: Bytes) {
         self.key = key
         self.end = end
+    }
+
+    /// Returns whether these arguments select `other`.
+    func contains(_ other: Bytes) -> Bool {
+        end.isEmpty ? other == key : key <= other && (end == RangeEnd.unbounded || other < end)
     }
 
     /// Reads the keys for a command that has `KeyArguments.flags` and one argument. Throws if the

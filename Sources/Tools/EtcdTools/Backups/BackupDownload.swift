@@ -80,10 +80,11 @@ extension BackupDownload {
             do {
                 // A pipe of another user, as in a container, cannot be opened again.
                 let bytes =
-                    path == "/dev/stdin" ? ToolInput.all() : try PosixFileSystem().readToEnd(path)
+                    try path == "/dev/stdin" ? ToolInput.all() : PosixFileSystem().readToEnd(path)
                 identities += try AgeKey.identities(in: String(file: bytes))
             } catch {
-                let reason = (error as? FileError)?.reason ?? "\(error)"
+                let reason =
+                    (error as? FileError)?.reason ?? (error as? ToolError)?.message ?? "\(error)"
                 throw ToolError("--identity-file \(path): \(reason)")
             }
         }

@@ -1,6 +1,5 @@
 //  The parts of git's patch format for values that cannot be written as lines.
 
-import Crypto
 import RuntimeCore
 
 enum BinaryPatch {
@@ -14,13 +13,9 @@ enum BinaryPatch {
     /// - Parameters:
     ///   - old: `nil` if the key is created.
     ///   - new: `nil` if the key is deleted.
-    static func index(from old: Bytes?, to new: Bytes?) -> OutputText {
-        let names = [old, new].map { value -> String in
-            guard let value else { return String(repeating: "0", count: 40) }
-            var hash = Insecure.SHA1()
-            Bytes("blob \(value.count)\0").withUnsafeBytes { hash.update(bufferPointer: $0) }
-            value.withUnsafeBytes { hash.update(bufferPointer: $0) }
-            return hash.finalize().map { String($0, radix: 16, width: 2) }.joined()
+    static func index(from old: Bytes?, to new: Bytes?, for git: Git) -> OutputText {
+        let names = [old, new].map {
+            $0.map(git.objectName) ?? String(repeating: "0", count: git.usesSHA256 ? 64 : 40)
         }
         return "index \(names[0])..\(names[1])\n"
     }

@@ -10,19 +10,33 @@ struct Patch {
     /// Longer hunks with zero bytes are not worth reading.
     private static let binaryBytesMax = 4 << 10
 
+    /// A value with more lines or bytes is treated as binary. Each line takes 200 bytes of memory.
+    private static let textMax = (lines: 1 << 20, bytes: 16 << 20)
+
     let change: UndoChange
-    let lines: LineDiff
+    /// The numbers of the lines that differ.
+    let counts: (removed: Int, added: Int)
+    private let isTooLong: Bool
+    private let lines: LineDiff
     /// The name of the key's file.
     private let path: Bytes
-    private let folder: Bytes
+    private let git: Git
 
     /// - Parameters:
     ///   - prefix: the start of the key, which is not part of the file's name.
-    ///   - folder: what the name has in its place.
-    init(_ change: UndoChange, below prefix: Bytes, in folder: Bytes) {
-        self.folder = folder
+    ///   - git: its folder takes the place of the prefix.
+    init(_ change: UndoChange, below prefix: Bytes, in git: Git) {
+        self.git = git
         self.change = change
-        lines = LineDiff(from: change.present?.value ?? .empty, to: change.value ?? .empty)
+        let values: [Bytes] = [change.present?.value ?? .empty, change.value ?? .empty]
+        let lengths = values.map { value in
+            value.count <= Self.textMax.lines ? 0 : value.withUnsafeBytes { $0.count { $0 == 10 } }
+        }
+        isTooLong = zip(values, lengths).contains {
+            $0.count > Self.textMax.bytes || $1 > Self.textMax.lines
+        }
+        lines = LineDiff(from: isTooLong ? .empty : values[0], to: isTooLong ? .empty : values[1])
+        counts = isTooLong ? (lengths[0], lengths[1]) : (lines.removedCount, lines.addedCount)
         let isAbsolute = prefix.isEmpty && change.key.hasPrefix([KeyPath.slash])
         path = change.key.dropFirst(isAbsolute ? 1 : prefix.count)
     }
@@ -42,13 +56,15 @@ struct Patch {
         let values: [Bytes] = [old ?? .empty, new ?? .empty]
         var hunks = self.hunks()
         let isBinary =
-            hunks.reduce(0) { $0 + $1.count } > Self.binaryBytesMax
-            && hunks.contains { $0.firstIndex(of: 0) != nil }
-        let isEncoded = !isForTerminal && !hunks.allSatisfy(Self.isHarmless)
+            isTooLong
+            || hunks.reduce(0) { $0 + $1.count } > Self.binaryBytesMax
+                && hunks.contains { $0.firstIndex(of: 0) != nil }
+        let isEncoded = !isForTerminal && (isTooLong || !hunks.allSatisfy(Self.isHarmless))
         // git would reject the whole patch because of one such path.
-        let isFile = KeyPath.flaw(of: path) == nil
+        let isFile = KeyPath.flaw(of: path) == nil && !Git.rejects(path)
         if isBinary {
-            text.add("# \(quoted: change.key) is binary, and is \(change.verb): ")
+            text.add("# \(quoted: change.key) is \(isTooLong ? "too long" : "binary"), ")
+            text.add("and is \(change.verb): ")
             text.add(line: "\(values[0].count) -> \(values[1].count) bytes, which are not shown.")
             hunks = []
         } else if isEncoded || !isFile {
@@ -61,7 +77,9 @@ struct Patch {
         text.add(line: "diff --git \(name("a/")) \(name("b/"))")
         if old == nil { text.add(line: "new file mode 100644") }
         if new == nil { text.add(line: "deleted file mode 100644") }
-        if isEncoded || lines.edits.isEmpty { text.add(BinaryPatch.index(from: old, to: new)) }
+        if isEncoded || lines.edits.isEmpty {
+            text.add(BinaryPatch.index(from: old, to: new, for: git))
+        }
         if isEncoded { text.add(BinaryPatch.content(from: values[0], to: values[1])) }
         if hunks.isEmpty { return text }
         text.add(line: "--- \(old == nil ? "/dev/null" : name("a/"))")
@@ -140,7 +158,7 @@ struct Patch {
 
     /// Returns the path after `side`, quoted as git does it if it has unusual characters.
     private func name(_ side: String) -> OutputText {
-        let path = folder + self.path
+        let path = git.folder + self.path
         let isVisible = Self.escaped(path) == path
         var text = Array(side.utf8)
         var isQuoted = false

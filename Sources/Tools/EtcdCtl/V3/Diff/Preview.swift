@@ -15,10 +15,10 @@ struct Preview {
 
     /// - Parameters:
     ///   - prefix: the start of all keys, which is not part of the names of their files.
-    ///   - folder: what these names have in its place.
+    ///   - git: its folder takes the place of the prefix in these names.
     ///   - isWhole: if false, a patch that does not fit is left out and counted.
     init(
-        _ changes: [UndoChange], below prefix: Bytes, in folder: Bytes = .empty, isWhole: Bool,
+        _ changes: [UndoChange], below prefix: Bytes, in git: Git = Git(), isWhole: Bool,
         isForTerminal: Bool = isatty(STDOUT_FILENO) == 1
     ) {
         let progress = ProgressLine("comparing the values", of: changes.count, unit: "keys")
@@ -29,13 +29,13 @@ struct Preview {
         var names = OutputText()
         for (place, change) in changes.enumerated() {
             progress.advance(to: place, of: changes.count)
-            let patch = Patch(change, below: prefix, in: folder)
+            let patch = Patch(change, below: prefix, in: git)
             if isWhole {
                 text.add(patch.text(isForTerminal: isForTerminal))
                 continue
             }
-            let added = patch.lines.addedCount
-            let removed = patch.lines.removedCount
+            let added = patch.counts.added
+            let removed = patch.counts.removed
             // Most patches have at least four lines of headers.
             if added + removed + 4 <= linesLeft, misses < Self.missesMax {
                 let part = patch.text(isForTerminal: isForTerminal)

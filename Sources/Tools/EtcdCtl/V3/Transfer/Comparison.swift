@@ -39,38 +39,47 @@ struct Comparison {
             notes.add(
                 line: "Keys whose names begin with _ stay, because this server does not list them.")
         }
-        let surplus = findSurplus(below: prefix, isV2: isV2, isIgnored: source.ignores)
+        let surplus = try findSurplus(below: prefix, in: source)
         wanted.absent = deletes ? Set(surplus) : []
         if !deletes { note("that the source lacks stay, unless you give --prune", surplus) }
     }
 
     /// Returns the keys below the prefix that the source lacks, and that may be deleted.
-    ///
-    /// - Parameter isIgnored: whether the source never shows a key that has this name in its path.
-    private mutating func findSurplus(below prefix: Bytes, isV2: Bool, isIgnored: (Bytes) -> Bool)
+    private mutating func findSurplus(below prefix: Bytes, in source: KeySource) throws(ToolError)
         -> [Bytes]
     {
-        var surplus: [Bytes] = []
-        var leased: [Bytes] = []
-        var ignored: [Bytes] = []
+        var (surplus, leased, unselected, ignored): ([Bytes], [Bytes], [Bytes], [Bytes]) = (
+            [], [], [], []
+        )
+        func path(_ key: Bytes) -> Bytes {
+            key.prefix(key.count - (source.isV2 && key.namesV2Directory ? 1 : 0)).dropFirst(
+                prefix.count)
+        }
         for (key, pair) in present.pairs where wanted.pairs[key] == nil && key.hasPrefix(prefix) {
             // A v2 directory is deleted only if a key takes its name, or that of a parent.
-            if isV2, key.namesV2Directory,
+            if source.isV2, key.namesV2Directory,
                 !KeyPath.parents(of: [key]).contains(where: { wanted.pairs[$0] != nil })
             {
                 continue
             }
             if pair.lease != 0 {
                 leased.append(key)
-            } else if KeyPath.names(in: key.dropFirst(prefix.count)).contains(where: isIgnored) {
+            } else if source.selection?.contains(key) == false {
+                unselected.append(key)
+            } else if source.directory != nil && KeyPath.flaw(of: path(key)) != nil
+                || source.lacksHidden && ([KeyPath.slash] + path(key)).contains(Bytes("/_"))
+            {
                 ignored.append(key)
             } else {
                 surplus.append(key)
             }
         }
+        let unseen = try source.directory?.ignored(among: surplus.map(path)) ?? []
         note("with a lease or a TTL stay", leased)
+        note("that the export has not selected stay", unselected)
         note("with names that the source cannot have stay", ignored)
-        return surplus
+        note("whose files git ignores stay", unseen.map { prefix + $0 })
+        return surplus.filter { !unseen.contains(path($0)) }
     }
 
     private mutating func note(_ text: String, _ keys: [Bytes]) {

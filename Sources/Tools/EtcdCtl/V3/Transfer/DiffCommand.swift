@@ -29,10 +29,14 @@ enum DiffCommand {
         }
         let comparison = try await Comparison(source, deletes: true, invocation)
         let plan = comparison.plan
+        let doubts = try comparison.doubts(about: plan.changes, from: source)
         let preview = Preview(
-            plan.changes, below: source.prefix ?? .empty, in: source.folder, isWhole: true)
+            plan.changes, below: source.prefix ?? .empty, in: source.git, isWhole: true)
         try ToolOutput.writeWhole(preview.text.bytes)
         comparison.notes.printAsNote()
+        if !doubts.isEmpty {
+            ToolOutput.writeError(ToolError("An import would refuse", doubts, ending: "").message)
+        }
         if case let count = plan.leased.count, count > 0 {
             OutputText.line(
                 "Keys that had a lease in the source are not compared: \(count)"

@@ -7,8 +7,9 @@ import RuntimePosix
 
 /// One export to a directory. It checks all keys and files before it changes any.
 ///
-/// A file without a key may be somebody's work. So it is deleted only with evidence that it is a
-/// copy of a key: the mark of an earlier export, or a version in the history of the cluster.
+/// A file may be somebody's work. So it is deleted, or overwritten without a question, only with
+/// evidence that it is a copy of a key: the mark of an earlier export, or a version in the history
+/// of the cluster. A file whose content git has may be overwritten, too.
 struct DirectoryExport {
     /// Returns the past values of some keys, as far as they are known.
     typealias History = (Set<Bytes>) async -> [Bytes: [Bytes]]
@@ -16,23 +17,18 @@ struct DirectoryExport {
     let prefix: Bytes
     /// The ID of the cluster.
     let cluster: String
+    /// Whether to ask before an edited file is overwritten.
+    var asks = true
+    /// Whether to leave out the keys whose names no file can have.
+    var skipsFlawed = false
     let history: History
 
-    /// Writes the keys that have no lease, and returns a summary of the changed files.
-    func write(_ keys: KeySet, to name: String) async throws(ToolError) -> String {
-        let pairs = keys.pairs.values.filter { $0.lease == 0 }.sorted(byKey: { $0.key })
+    /// Writes the keys that can be files. Returns their number, and a summary of all else.
+    func write(_ keys: KeySet, to name: String) async throws(ToolError) -> (
+        count: Int, text: String
+    ) {
+        let (pairs, skipped) = try select(keys)
         let paths = pairs.map { $0.key.dropFirst(prefix.count) }
-        let flaws = ProgressLine.during("checking the names") { KeyPath.flaws(of: paths) }
-        guard flaws.isEmpty else {
-            throw ToolError(
-                "these keys cannot be files",
-                flaws.map { Obstacle(name: prefix + $0.name, reason: $0.reason) },
-                ending: "Nothing was changed. Choose another prefix, or omit --dir to get JSON.")
-        }
-        guard !pairs.isEmpty else {
-            throw ToolError(
-                "no key without a lease begins with \(prefix.shellText). Nothing was changed.")
-        }
         do throws(FileError) {
             try PosixFileSystem().createDirectory(name, permissions: 0o700)
         } catch {
@@ -40,10 +36,13 @@ struct DirectoryExport {
         }
         let directory = try KeyDirectory(name)
         let before = try directory.list()
-        let stale = before.files.filter { keys.pairs[prefix + $0]?.lease != 0 }
-        try await account(for: stale, in: directory)
-        let existing = Set(before.files)
+        func lacksKey(_ path: Bytes) -> Bool { keys.pairs[prefix + path]?.lease != 0 }
+        var stale = before.files.filter(lacksKey)
+        let existing = Set(before.files + before.ignored)
         let changed = try compare(pairs, with: existing, in: directory)
+        let replaced = changed.map { $0.key.dropFirst(prefix.count) }.filter(existing.contains)
+        try await account(for: stale, and: replaced, in: directory)
+        stale += before.ignored.filter { lacksKey($0) && isMarked($0, in: directory) }
         if !before.unfinished.isEmpty || !changed.isEmpty || !stale.isEmpty {
             if !before.unfinished.contains(KeyPath.unfinished) {
                 try directory.at(KeyPath.unfinished) { parent, name throws(FileError) in
@@ -61,8 +60,15 @@ struct DirectoryExport {
         for path in stale.prefix(UndoPlan.linesMax) {
             OutputText.line("The file \(quoted: path) is deleted.").printAsNote()
         }
-        let created = paths.count { !existing.contains($0) }
-        return "\(created) created, \(changed.count - created) changed, \(stale.count) deleted"
+        for each in skipped.prefix(UndoPlan.linesMax) {
+            V2Transfer.skipped(each.name, each.reason).printAsNote()
+        }
+        return (
+            pairs.count,
+            (skipped.isEmpty ? "" : ", \(skipped.count) skipped")
+                + "; files: \(changed.count - replaced.count) created, \(replaced.count) changed, "
+                + "\(stale.count) deleted"
+        )
     }
 
     /// Returns the mark of a file that has this value of this key.
@@ -73,37 +79,85 @@ struct DirectoryExport {
 
     // MARK: Before the first change
 
-    /// Throws unless each of the files is a copy of a former key.
-    private func account(for files: [Bytes], in directory: KeyDirectory) async throws(ToolError) {
-        var unknown: [Bytes] = []
-        try each(of: files, "checking the files") { path throws(ToolError) in
-            let found = try directory.at(path) { parent, name throws(FileError) in
-                try parent.mark(of: name)
+    /// Returns the keys that get files, and those that an import leaves alone, too.
+    private func select(_ keys: KeySet) throws(ToolError) -> (
+        pairs: [KeyValue], skipped: [Obstacle]
+    ) {
+        var pairs: [KeyValue] = []
+        var (skipped, flaws): ([Obstacle], [Obstacle]) = ([], [])
+        for pair in keys.pairs.values.sorted(byKey: { $0.key }) {
+            let path = pair.key.dropFirst(prefix.count)
+            if pair.lease != 0 {
+                skipped.append(Obstacle(name: pair.key, reason: "it has a lease or a TTL"))
+            } else if path.isEmpty || path.hasSuffix([KeyPath.slash]) {
+                skipped.append(Obstacle(name: pair.key, reason: "it names a directory"))
+            } else if let flaw = KeyPath.flaw(of: path) {
+                flaws.append(Obstacle(name: pair.key, reason: flaw))
+            } else {
+                pairs.append(pair)
             }
-            if let found, let value = try directory.read(path), found == mark(prefix + path, value)
-            {
-                return
-            }
-            unknown.append(path)
         }
-        if unknown.isEmpty { return }
-        let past = await history(Set(unknown.map { prefix + $0 }))
-        var obstacles: [Obstacle] = []
-        try each(of: unknown, "checking the files") { path throws(ToolError) in
-            if let values = past[prefix + path], let value = try directory.read(path),
-                values.contains(value)
-            {
-                return
-            }
-            let reason = "it is not known to be a copy of a deleted key"
-            obstacles.append(Obstacle(name: path, reason: reason))
+        let parents = KeyPath.parents(of: pairs.map { $0.key.dropFirst(prefix.count) })
+        let clashes = pairs.filter { parents.contains($0.key.dropFirst(prefix.count)) }.map {
+            Obstacle(name: $0.key, reason: "other keys need a directory with its name")
         }
-        guard obstacles.isEmpty else {
+        guard clashes.isEmpty, flaws.isEmpty || skipsFlawed else {
             throw ToolError(
-                "\(directory.name) has files without a key below \(prefix.shellText)", obstacles,
+                "these keys cannot be files", clashes + flaws,
+                ending: "Nothing was changed. Choose another prefix, or omit --dir to get JSON."
+                    + (clashes.isEmpty ? " --force leaves these keys out." : ""))
+        }
+        guard !pairs.isEmpty else {
+            throw ToolError(
+                "no key without a lease begins with \(prefix.shellText), and can be a file. "
+                    + "Nothing was changed.")
+        }
+        return (pairs, flaws + skipped)
+    }
+
+    /// Returns whether a file is as an export has written it.
+    ///
+    /// - Parameter isOfAnyKey: whether that export may have had another prefix or cluster.
+    private func isMarked(_ path: Bytes, isOfAnyKey: Bool = false, in directory: KeyDirectory)
+        -> Bool
+    {
+        let found = try? directory.at(path) { parent, name throws(FileError) in
+            try parent.mark(of: name)
+        }
+        guard let found, let value = try? directory.read(path) else { return false }
+        return (found ^ mark(prefix + path, value)) << (isOfAnyKey ? 32 : 0) == 0
+    }
+
+    /// Throws unless each stale file is a copy of a former key. Asks if another one may be an edit.
+    private func account(for stale: [Bytes], and replaced: [Bytes], in directory: KeyDirectory)
+        async throws(ToolError)
+    {
+        var foreign = stale.filter { !isMarked($0, in: directory) }
+        var edited = replaced.filter { !isMarked($0, isOfAnyKey: true, in: directory) }
+        edited = Array(Set(edited).subtracting(try directory.unmodified(among: edited)))
+        if foreign.isEmpty, edited.isEmpty { return }
+        let past = await history(Set((foreign + edited).map { prefix + $0 }))
+        func isCopy(_ path: Bytes) -> Bool {
+            (try? directory.read(path)).flatMap { past[prefix + path]?.contains($0) } == true
+        }
+        foreign.removeAll(where: isCopy)
+        edited.removeAll(where: isCopy)
+        guard foreign.isEmpty else {
+            let reason = "it is not known to be a copy of a deleted key"
+            throw ToolError(
+                "\(directory.name) has files without a key below \(prefix.shellText)",
+                foreign.map { Obstacle(name: $0, reason: reason) },
                 ending: "Nothing was changed. An import would make keys of them. If the prefix and "
                     + "the directory are right, import, move or delete these files first.")
         }
+        if edited.isEmpty { return }
+        let reason = "neither the cluster nor git is known to have its content"
+        ToolOutput.writeError(
+            ToolError(
+                "These files of \(directory.name) may have been edited",
+                edited.map { Obstacle(name: $0, reason: reason) }, ending: ""
+            ).message)
+        if asks { try ToolInput.confirm("Overwrite them with their keys?") }
     }
 
     /// Returns the keys whose files are missing or differ, and marks the other files.
@@ -167,7 +221,14 @@ struct DirectoryExport {
     /// Throws unless the directory has exactly these files. A file system may ignore case, or
     /// change names.
     private func check(_ paths: [Bytes], in directory: KeyDirectory) throws(ToolError) {
-        let found = try directory.list().files
+        let listing = try directory.list()
+        let ignored = listing.ignored.isEmpty ? [] : Set(listing.ignored).intersection(paths)
+        if let first = ignored.min() {
+            OutputText.line(
+                "git ignores the files of \(ignored.count) keys, such as \(quoted: first). To import them, use `git add --force`."
+            ).printAsNote()
+        }
+        let found = (listing.files + ignored).radixSorted()
         if found == paths { return }
         let reason = "the file system has changed a name, or another program has changed the file"
         throw ToolError(

@@ -23,6 +23,8 @@ enum ExportCommand {
             .text("dir", "Write one file for each key below the prefix to this directory"),
             .signed("rev", "Export the keys as they were at this revision"),
             .boolean("v2", "Export a key or a directory of the v2 API"),
+            .boolean("yes", "With --dir, overwrite edited files without asking", shorthand: "y"),
+            .boolean("force", "With --dir, leave out the keys whose names no file can have"),
         ],
         argumentsMax: 1,
         body: { invocation in
@@ -69,8 +71,10 @@ enum ExportCommand {
         let found = try await read(keys, invocation)
         let hint = await keys.context.prefixHint(
             for: range, isFound: !found.pairs.isEmpty, at: found.revision)
+        var file = KeyFile(keys: found)
+        file.selection = range
         try write(
-            KeyFile(keys: found),
+            file,
             notes: "\(found.pairs.count) exported at revision \(found.revision)\n" + (hint ?? ""))
     }
 
@@ -85,11 +89,11 @@ enum ExportCommand {
         }
         let prefix = try KeyPath.prefix(ExactText.bytes(invocation.arguments[0]), isV2: isV2)
         let found: KeySet
-        let export: DirectoryExport
+        var export: DirectoryExport
         if isV2 {
             let keys = try await V2UndoKeys(
                 try await CommandSettings(invocation), path: prefix, isTransfer: true)
-            let paths = (try? KeyDirectory(name).list().files) ?? []
+            let paths = (try? KeyDirectory(name).list()).map { $0.files + $0.ignored } ?? []
             found = try await V2Transfer.files(of: keys, below: prefix, beside: paths)
             export = DirectoryExport(prefix: prefix, cluster: try await keys.clusterID()) { _ in [:]
             }
@@ -100,15 +104,12 @@ enum ExportCommand {
                 (try? await keys.pastValues(of: $0)) ?? [:]
             }
         }
+        export.asks = !invocation.isOn("yes")
+        export.skipsFlawed = invocation.isOn("force")
         let summary = try await export.write(found, to: name)
-        let leased = found.pairs.values.filter { $0.lease != 0 }.map(\.key).radixSorted()
-        for key in leased.prefix(UndoPlan.linesMax) {
-            V2Transfer.skipped(key, "it has a lease or a TTL").printAsNote()
-        }
         ToolOutput.writeError(
-            "\(found.pairs.count - leased.count) exported at \(isV2 ? "index" : "revision") "
-                + "\(found.revision)" + (leased.isEmpty ? "" : ", \(leased.count) skipped")
-                + "; files: \(summary)\n")
+            "\(summary.count) exported at \(isV2 ? "index" : "revision") \(found.revision)"
+                + "\(summary.text)\n")
     }
 }
 

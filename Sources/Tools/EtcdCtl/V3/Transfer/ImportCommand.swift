@@ -19,6 +19,7 @@ enum ImportCommand {
         group: V3Program.keys,
         flags: KeySource.flags + Restoration.flags + [
             .boolean("prune", "Delete the keys below the prefix that the source lacks"),
+            .boolean("force", "Also make changes that look like mistakes, such as broken JSON"),
             .text(
                 "resume",
                 "Resume an interrupted import from the file that it saved, and keep newer changes"),
@@ -61,9 +62,16 @@ enum ImportCommand {
                 "the new prefix \(prefix.shellText) has //, as when a variable is not set. If that "
                     + "is intended, put a first key below it.")
         }
+        let plan = comparison.plan
+        let doubts = try comparison.doubts(about: plan.changes, from: source)
+        guard doubts.isEmpty || invocation.isOn("force") else {
+            throw ToolError(
+                "these changes look like mistakes", doubts,
+                ending: "Nothing was changed. If they are intended, add --force.")
+        }
         return Importation(
             keys: comparison.keys, wanted: comparison.wanted, present: comparison.present,
-            plan: comparison.plan, prefix: source.prefix, folder: source.folder,
+            plan: plan, prefix: source.prefix, git: source.git,
             checksum: source.checksum,
             notes: comparison.notes,
             invocation: invocation)

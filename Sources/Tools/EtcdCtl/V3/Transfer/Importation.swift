@@ -7,7 +7,6 @@ import EtcdNet
 import EtcdProto
 import EtcdToolSupport
 import RuntimeCore
-import RuntimePosix
 
 /// One run of `import`. It writes nothing if it can know that a change would fail.
 struct Importation {
@@ -17,8 +16,8 @@ struct Importation {
     let plan: UndoPlan
     /// The value of `--prefix`, if it is given.
     let prefix: Bytes?
-    /// See `KeySource.folder`.
-    var folder = Bytes.empty
+    /// See `KeySource.git`.
+    var git = Git()
     /// The checksum of the source.
     let checksum: UInt64
     /// What to show after the diff.
@@ -33,10 +32,11 @@ struct Importation {
 
     func run() async throws(ToolError) {
         let (isAtomic, free) = try await check()
-        plan.show(isWhole: invocation.isOn("dry-run"), below: prefix ?? .empty, in: folder)
+        plan.show(isWhole: invocation.isOn("dry-run"), below: prefix ?? .empty, in: git)
         notes.print()
         for key in plan.conflicts { writer.report(.conflict, of: key) }
         if invocation.isOn("dry-run") { return }
+        SavedFile.removeExpired(except: resumed)
         if plan.changes.isEmpty {
             try await writer.check(plan, [:], saved: resumed)
             if resumed != nil { await showUndo(saved: resumed) }
@@ -84,12 +84,12 @@ struct Importation {
                 change, "it has a lease or a TTL; delete the key, or remove it from the source")
         }
         if let error = forecast.error(ending: "Nothing was changed.") { throw error }
-        let (free, lack) = await writer.space(for: plan.changes, warns: !forecast.isAtomic)
-        if let lack {
+        let space = await writer.space(for: plan.changes, warns: !forecast.isAtomic)
+        if let lack = space.lack {
             throw ToolError(
-                "\(lack). Nothing was changed. " + (await writer.wayToRoom(saved: resumed)))
+                "\(lack). Nothing was changed. " + (await writer.way(to: space, saved: resumed)))
         }
-        return (forecast.isAtomic, free)
+        return (forecast.isAtomic, space.free)
     }
 
     private func ask(isAtomic: Bool) async throws(ToolError) {
@@ -141,7 +141,7 @@ struct Importation {
                 range: KeyArguments(prefix: isV2 ? top : prefix, of: wanted), isV2: isV2,
                 start: UndoPlan.Start(revision: present.revision, found: Set(replaced.keys)),
                 replaced: replaced, sourceChecksum: checksum)
-            return try file.save(for: cluster)
+            return try SavedFile.save(file, for: cluster)
         } catch {
             let text =
                 "cannot save the changes for --resume and for an undo: "
@@ -155,20 +155,23 @@ struct Importation {
 
     // MARK: After the writes
 
-    /// Prints the command that takes back this import. The saved file is
-    /// deleted if that command does not need it.
+    /// Prints the command that takes back this import. The saved file is deleted if that command
+    /// does not need it, and is otherwise encrypted, unless `--resume` may follow.
     private func showUndo(saved: String?, keepsFile: Bool = false) async {
         var command: String
         if !keepsFile, let byRevisions = await undoByRevisions() {
             command = byRevisions
-            if let saved { try? PosixFileSystem().remove(saved) }
+            if let saved { SavedFile.remove(saved) }
         } else {
             var path = saved
             if path == nil { path = try? await save(isNeeded: false) }
             guard let path else { return }
-            command = undoCommand(of: path)
+            let sealed = keepsFile ? nil : SavedFile.seal(path)
+            command = undoCommand(of: sealed ?? path)
             command +=
-                "\nThat file has the old and new values. Delete it when you no longer need it."
+                sealed == nil
+                ? "\nThat file has the old and new values. Delete it when you no longer need it."
+                : "\nOnly this line opens that file. An import deletes it after \(SavedFile.days) days."
         }
         ToolOutput.writeError("To take this import back:\n  \(command)\n")
     }

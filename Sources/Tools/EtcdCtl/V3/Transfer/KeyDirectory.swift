@@ -12,6 +12,8 @@ final class KeyDirectory {
         /// The paths in the order of their bytes.
         var files: [Bytes] = []
         var directories: [Bytes] = []
+        /// The entries that are no part of their work tree.
+        var ignored: [Bytes] = []
         /// The marker files of exports that have ended before they had written all files.
         var unfinished: [Bytes] = []
     }
@@ -20,27 +22,23 @@ final class KeyDirectory {
     private static let valueBytesMax = 64 << 20
 
     let name: String
+    let git: Git
     private let root: PosixDirectory
+    /// The work trees of the last listing, by the starts of their paths.
+    private var checkouts: [Bytes: Checkout] = [:]
+    private var ignored: Set<Bytes> = []
+    /// Why the last listing may lack files.
+    private var gap: ToolError?
     /// The directories on the way to the last file.
     private var opened: [(name: Bytes, directory: PosixDirectory)] = []
 
     init(_ name: String) throws(ToolError) {
         self.name = name
+        git = Git(Bytes(name))
         do throws(FileError) { root = try PosixDirectory(name) } catch { throw ToolError(error) }
     }
 
-    /// Returns the path of a directory within its git repository, with a final slash. It is empty
-    /// at the top of a repository, and outside of one.
-    static func pathInRepository(of name: String) -> Bytes {
-        let files = PosixFileSystem()
-        let path = Bytes((files.resolved(name) ?? "") + "/")
-        let tops = KeyPath.parents(of: [path]).filter {
-            (try? files.info($0.text + "/.git")) != nil
-        }
-        return tops.max().map { path.dropFirst($0.count + 1) } ?? .empty
-    }
-
-    /// Lists all files and directories.
+    /// Lists all files and directories. In a work tree, git tells which files are keys.
     ///
     /// - Throws: if there is anything else, such as a symbolic link.
     func list() throws(ToolError) -> Listing {
@@ -48,23 +46,37 @@ final class KeyDirectory {
         defer { progress.finish() }
         var listing = Listing()
         var obstacles: [Obstacle] = []
-        var open: [Bytes] = [.empty]
-        while let start = open.popLast() {
+        checkouts = [:]
+        gap = nil
+        // Each directory, with the start of the paths of its checkout.
+        var open: [(start: Bytes, top: Bytes)] = [(.empty, .empty)]
+        enter(git, at: .empty)
+        while let (start, outer) = open.popLast() {
+            var top = outer
             progress.advance(to: listing.files.count, of: 0)
-            for (name, kind) in try at(
-                start, { parent, _ throws(FileError) in try parent.entries() })
+            let entries = try at(start) { parent, _ throws(FileError) in try parent.entries() }
+            func belongs(_ path: Bytes) -> Bool {
+                checkouts[top]?.paths.contains(path.dropFirst(top.count)) != false
+            }
+            if !start.isEmpty, entries.contains(where: { $0.name.equals(".git") }),
+                case let path = start.prefix(start.count - 1), belongs(path)
             {
+                top = start
+                enter(Git(Bytes(name + "/") + path), at: start)
+            }
+            for (name, kind) in entries {
                 if name == KeyPath.unfinished { listing.unfinished.append(start + name) }
                 if KeyPath.isOfTool(name) { continue }
                 let path = start + name
                 switch kind {
-                case _ where path.count > KeyPath.bytesMax:
+                case .directory where path.count <= KeyPath.bytesMax:
+                    listing.directories.append(path)
+                    open.append((path + [KeyPath.slash], top))
+                case _ where !belongs(path): listing.ignored.append(path)
+                case _ where path.count > KeyPath.bytesMax, .directory:
                     let reason = "the path is longer than \(KeyPath.bytesMax) bytes"
                     obstacles.append(Obstacle(name: path, reason: reason))
                 case .file: listing.files.append(path)
-                case .directory:
-                    listing.directories.append(path)
-                    open.append(path + [KeyPath.slash])
                 case .link:
                     let reason = "a symbolic link could lead out of the directory"
                     obstacles.append(Obstacle(name: path, reason: reason))
@@ -78,12 +90,19 @@ final class KeyDirectory {
         }
         listing.files = listing.files.radixSorted()
         listing.directories = listing.directories.radixSorted()
+        ignored = Set(listing.ignored)
         return listing
+    }
+
+    private func enter(_ git: Git, at start: Bytes) {
+        do throws(ToolError) { checkouts[start] = try Checkout(git) } catch { gap = gap ?? error }
+        gap = gap ?? checkouts[start]?.gap
     }
 
     /// Returns the content of all files, each with `prefix` before its path.
     func keys(below prefix: Bytes) throws(ToolError) -> KeySet {
         let listing = try list()
+        if let gap { throw gap }
         let files = PosixFileSystem()
         let above = KeyPath.parents(of: [Bytes(files.resolved(name) ?? "")])
             .map { "\($0.text)/\(KeyPath.unfinished.text)" }.filter { (try? files.info($0)) != nil }
@@ -92,23 +111,92 @@ final class KeyDirectory {
                 "an export has not finished, so files may be missing or incomplete. Repeat it, or "
                     + "restore the files and delete \(Bytes(marker).shellText)")
         }
+        if let first = listing.ignored.min() {
+            guard !listing.files.isEmpty else {
+                throw ToolError(
+                    "git ignores all files of \(name), such as \(first.shellText). Add those that "
+                        + "are keys with `git add --force`, or copy them out of the work tree.")
+            }
+            OutputText.line(
+                "Leftovers and files that git ignores are not keys: \(ignored.count), such as \(quoted: first)"
+            ).printAsNote()
+        } else if git.probe?.exitCode == ShellCommand.notFound {
+            ToolOutput.writeError("git is not installed, so the checkout is taken as it is.\n")
+        }
         let progress = ProgressLine("reading \(name)", of: listing.files.count, unit: "files")
         defer { progress.finish() }
         var keys = KeySet()
         keys.pairs.reserveCapacity(listing.files.count)
-        var bytesLeft = KeyFile.bytesMax
+        var bytes = 0
         for path in listing.files {
-            guard let value = try read(path, bytesMax: min(bytesLeft, Self.valueBytesMax)) else {
-                let reason = "the limit is 64 MiB for a file, and 4 GiB for all"
+            guard let value = try read(path, bytesMax: min(Self.valueBytesMax, InputLimit.bytesMax))
+            else {
+                let reason = "the limit for a file is 64 MiB, or a fifth of the memory"
                 throw ToolError("\(name) is too large", [Obstacle(name: path, reason: reason)])
             }
-            bytesLeft -= value.count
+            bytes += value.count
+            guard bytes <= InputLimit.bytesMax, listing.files.count <= InputLimit.keysMax(in: bytes)
+            else { throw InputLimit.error(name) }
             let key = prefix + path
             keys.pairs[key] = KeyValue(key: key, value: value)
             progress.advance(to: keys.pairs.count, of: listing.files.count)
         }
         return keys
     }
+
+    // MARK: Questions to git, after a listing
+
+    /// Asks each checkout about its own paths. The arguments of `question` are the checkout, the
+    /// start of its paths, and the rests of these.
+    private func ask<Answer>(
+        about paths: [Bytes], _ question: (Checkout, Bytes, [Bytes]) throws(ToolError) -> [Answer]
+    ) throws(ToolError) -> [Answer] {
+        var rest = paths
+        var answers: [Answer] = []
+        for (start, checkout) in checkouts.sorted(by: { $0.key > $1.key }) {
+            let own = rest.filter { $0.hasPrefix(start) }.map { $0.dropFirst(start.count) }
+            rest.removeAll { $0.hasPrefix(start) }
+            if !own.isEmpty { answers += try question(checkout, start, own) }
+        }
+        return answers
+    }
+
+    /// Returns the paths whose files would not be keys.
+    func ignored(among paths: [Bytes]) throws(ToolError) -> Set<Bytes> {
+        // git takes no path that leads through a link.
+        let known = Set(
+            paths.filter { !ignored.isDisjoint(with: KeyPath.parents(of: [$0]).union([$0])) })
+        return known.union(
+            try ask(about: paths.filter { !known.contains($0) }) {
+                checkout, start, paths throws(ToolError) in
+                try checkout.ignored(among: paths).map { start + $0 }
+            })
+    }
+
+    /// Returns the files that git can restore.
+    func unmodified(among paths: [Bytes]) throws(ToolError) -> [Bytes] {
+        try ask(about: paths) { checkout, start, paths throws(ToolError) in
+            try checkout.unmodified(among: paths).map { start + $0 }
+        }
+    }
+
+    /// See `Checkout.doubts`.
+    func doubts(about changes: [UndoChange], below prefix: Bytes) throws(ToolError) -> [Obstacle] {
+        if checkouts.isEmpty { return [] }
+        let puts = Dictionary(
+            uniqueKeysWithValues: changes.filter { $0.value != nil }.map {
+                ($0.key.dropFirst(prefix.count), $0)
+            })
+        return try ask(about: Array(puts.keys).radixSorted()) {
+            checkout, start, paths throws(ToolError) in
+            try checkout.doubts(
+                about: paths.compactMap { path in puts[start + path].map { (path, $0) } }
+            )
+            .map { Obstacle(name: prefix + start + $0.name, reason: $0.reason) }
+        }
+    }
+
+    // MARK: Single files
 
     /// Returns the content of a file; `nil` if it has more than `bytesMax`.
     func read(_ path: Bytes, bytesMax: Int = valueBytesMax) throws(ToolError) -> Bytes? {

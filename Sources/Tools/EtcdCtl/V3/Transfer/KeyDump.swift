@@ -25,6 +25,13 @@ enum KeyDump {
         func hasRevisions(_ entries: [JSONValue]) -> Bool {
             entries.contains { entry in revisionNames.contains { entry[$0] != nil } }
         }
+        if let entries = json["keys"]?.elements ?? json.elements,
+            entries.contains(where: { $0["flags"] != nil && $0["key"] != nil })
+        {
+            throw invalid(
+                "is an export of Consul, whose values are in base64. Convert it with: jq '{keys: "
+                    + "(.keys? // .) | map({key, value_base64: (.value // \"\")})}'")
+        }
         if let entries = json["keys"]?.elements {
             if json["header"] != nil || json["kvs"] != nil || hasRevisions(entries) {
                 throw invalid(
@@ -131,7 +138,8 @@ enum KeyDump {
                 "lacks the real bytes of \(unreadable.count) keys, such as \(key.shellText): "
                     + V2UndoKeys.notUTF8)
         }
-        file.isV2Listing = true
+        (file.isV2Listing, file.lacksHidden) = (true, true)
+        file.selection = V2Transfer.selection(root.key)
         return file
     }
 }

@@ -7,7 +7,6 @@ import EtcdToolSupport
 import JSON
 import Protobuf
 import RuntimeCore
-import RuntimePosix
 
 /// A JSON file with one key on each line, as transfer.md describes it. The console uses the same
 /// format.
@@ -37,21 +36,28 @@ struct KeyFile: Sendable {
     var notes = ""
     /// Whether the file may lack some of the keys that were selected for it.
     var isExcerpt = false
-    /// Whether the file is a listing of the v2 API, which omits names that begin with `_`.
+    /// The keys that were selected for the file; `nil` if it does not tell.
+    var selection: KeyArguments?
+    /// Whether the file is a response of the v2 API.
     var isV2Listing = false
+    /// Whether the server has left out the names that begin with `_`.
+    var lacksHidden = false
 
     // MARK: Writing
 
     var bytes: [UInt8] {
         var text = Array("{\"revision\":\(keys.revision),".utf8)
+        if let selection {
+            text.append("\"selected\":{")
+            Self.write(selection, to: &text)
+            text += (lacksHidden ? ",\"hidden\":false}," : "},").utf8
+        }
         if let attempt {
             text.append(attempt.replaced == nil ? "\"undo\":" : "\"import\":")
             text += "{\"cluster\":\"\(attempt.cluster)\",\"v2\":\(attempt.isV2),".utf8
             text += "\"history\":\"\(attempt.history.text)\",".utf8
             if attempt.replaced != nil { text += "\"source\":\(attempt.sourceChecksum),".utf8 }
-            Self.write("key", attempt.range.key, to: &text)
-            text.append(",")
-            Self.write("range_end", attempt.range.end, to: &text)
+            Self.write(attempt.range, to: &text)
             text += ",\"keep_new\":\(attempt.keepsNew),\"began\":\(attempt.start.revision)},".utf8
         }
         if let absent = keys.absent { Self.write("absent", list: absent.radixSorted(), to: &text) }
@@ -84,6 +90,12 @@ struct KeyFile: Sendable {
         text.append("\n]")
     }
 
+    private static func write(_ range: KeyArguments, to text: inout [UInt8]) {
+        write("key", range.key, to: &text)
+        text.append(",")
+        write("range_end", range.end, to: &text)
+    }
+
     private static func write(_ name: StaticString, list keys: [Bytes], to text: inout [UInt8]) {
         text.appendName(name)
         text.append("[")
@@ -110,17 +122,19 @@ struct KeyFile: Sendable {
     ///
     /// - Parameter name: the name of the file, for error messages.
     init(_ content: [UInt8], name: String) throws(ToolError) {
-        func invalid(_ reason: String) -> ToolError {
-            ToolError(
-                "\(name) is neither an export nor a dump of etcd: \(reason). Nothing was changed.")
-        }
-        let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
-        let text = Bytes(content).dropFirst(content.starts(with: byteOrderMark) ? 3 : 0)
+        func invalid(_ reason: String) -> ToolError { Self.invalid(name, reason) }
+        var text = Bytes(content).withoutByteOrderMark
         guard text.isUTF8 else { throw invalid("it is not in UTF-8") }
+        text = Self.export(amid: text) ?? text
+        // A key has at least six tokens, and a token at least one byte.
+        if case let tokensMax = 6 * InputLimit.keysMax(in: text.count), text.count > tokensMax {
+            var (reader, count) = (JSONReader(text), 0)
+            while count <= tokensMax, (try? reader.next()) != nil { count += 1 }
+            if count > tokensMax { throw InputLimit.error(name) }
+        }
         let json: JSONValue
         do throws(JSONError) { json = try JSONValue.parse(text) } catch {
-            guard let export = Self.export(amid: text) else { throw invalid("\(error)") }
-            json = export
+            throw invalid("\(error)")
         }
         if let dump = try KeyDump.read(json, text: text, name: name) {
             self = dump
@@ -131,6 +145,11 @@ struct KeyFile: Sendable {
                 "it has no list of keys. Save the output of `export` or `get -w json` unchanged")
         }
         keys.revision = Int64(clamping: json["revision"]?.unsigned ?? 0)
+        if let selected = json["selected"] {
+            selection = Self.range(of: selected)
+            lacksHidden = selected["hidden"]?.bool == false
+            if selection == nil { throw invalid("\"selected\" needs a key and a range_end") }
+        }
         keys.absent = json["absent"].map { list in
             Set((list.elements ?? []).compactMap { Self.field("key", of: $0) })
         }
@@ -154,12 +173,12 @@ struct KeyFile: Sendable {
         keys.pairs = try pairs(entries)
         let replaced = json["import"] == nil ? nil : try pairs(json["replaced"]?.elements ?? [])
         guard let undo = json["undo"] ?? json["import"], let cluster = undo["cluster"]?.text,
-            let key = Self.field("key", of: undo), let end = Self.field("range_end", of: undo),
+            let range = Self.range(of: undo),
             let began = undo["began"]?.unsigned
         else { return }
         attempt = Attempt(
             cluster: cluster, history: LineageID(text: undo["history"]?.text ?? ""),
-            range: KeyArguments(key: key, end: end),
+            range: range,
             isV2: undo["v2"]?.bool == true, keepsNew: undo["keep_new"]?.bool == true,
             start: UndoPlan.Start(revision: Int64(clamping: began), found: found),
             replaced: replaced, sourceChecksum: undo["source"]?.unsigned ?? 0)
@@ -167,18 +186,26 @@ struct KeyFile: Sendable {
 
     /// Returns the one export in a text that also has its messages, as when `ssh` or a CI job has
     /// joined both output streams; `nil` if there is none, or if the export has failed.
-    private static func export(amid text: Bytes) -> JSONValue? {
-        let lines = text.array.split(separator: UInt8(ascii: "\n"))
-        guard let first = lines.firstIndex(where: { $0.starts(with: "{\"revision\":".utf8) }),
-            let last = lines[first...].firstIndex(where: { $0.starts(with: "]}".utf8) })
+    private static func export(amid text: Bytes) -> Bytes? {
+        guard let start = text.firstIndex(of: Bytes("{\"revision\":")),
+            start == 0 || text[start - 1] == UInt8(ascii: "\n"),
+            let end = text.firstIndex(of: Bytes("\n]}"), from: start).map({ $0 + 3 })
         else { return nil }
-        let others = (lines[..<first] + lines[(last + 1)...]).map {
-            String(decoding: $0, as: UTF8.self)
-        }
-        guard others.contains(where: { $0.contains(" exported at ") }),
-            !others.contains(where: { $0.hasPrefix("Error:") || $0.contains("\"key") })
+        let others = text.prefix(start) + text.dropFirst(end)
+        guard others.contains(Bytes(" exported at ")), !others.contains(Bytes("Error:")),
+            !others.contains(Bytes("\"key"))
         else { return nil }
-        return try? JSONValue.parse(text[lines[first].startIndex..<lines[last].endIndex])
+        return text[start..<end]
+    }
+
+    private static func invalid(_ name: String, _ reason: String) -> ToolError {
+        ToolError(
+            "\(name) is neither an export nor a dump of etcd: \(reason). Nothing was changed.")
+    }
+
+    private static func range(of object: JSONValue) -> KeyArguments? {
+        guard let key = field("key", of: object) else { return nil }
+        return field("range_end", of: object).map { KeyArguments(key: key, end: $0) }
     }
 
     private static func field(_ name: String, of object: JSONValue) -> Bytes? {
@@ -195,23 +222,18 @@ extension KeyFile {
         self.attempt = attempt
     }
 
-    /// The size of the largest file, which also ends the reading of an endless device.
-    static let bytesMax = 4 << 30
-
     /// Reads a file.
     ///
     /// - Parameter path: `-` for standard input.
     init(path: String) throws(ToolError) {
-        let progress = ProgressLine("reading \(path == "-" ? "standard input" : path)")
+        let name: String = path == "-" ? "standard input" : path
+        let progress = ProgressLine("reading \(name)")
         defer { progress.finish() }
-        let content: [UInt8]
-        do throws(FileError) {
-            content =
-                path == "-"
-                ? ToolInput.all() : try PosixFileSystem().readToEnd(path, bytesMax: Self.bytesMax)
-        } catch {
-            throw ToolError(error.description)
+        let content = try ToolInput.all(of: path) { start throws(ToolError) in
+            // Every kind of file has an object with a key near its start.
+            if start.firstIndex(of: 0) == nil, start.contains(Bytes("\"key")) { return }
+            throw Self.invalid(name, "it does not begin with keys, as JSON in UTF-8")
         }
-        try self.init(content, name: path)
+        try self.init(content, name: name)
     }
 }

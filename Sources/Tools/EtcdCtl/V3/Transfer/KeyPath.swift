@@ -36,16 +36,6 @@ enum KeyPath {
             || toolPatterns.contains { lower.hasPrefix($0.start) && lower.hasSuffix($0.end) }
     }
 
-    /// Returns the paths that cannot be files together with the others, each with the reason.
-    static func flaws(of paths: [Bytes]) -> [Obstacle] {
-        let directories = parents(of: paths)
-        return paths.compactMap { path in
-            let reason =
-                directories.contains(path) ? "other keys need a directory with its name" : nil
-            return (flaw(of: path) ?? reason).map { Obstacle(name: path, reason: $0) }
-        }
-    }
-
     /// Returns why a path cannot be that of a file; `nil` if it can.
     static func flaw(of path: Bytes) -> String? {
         if path.isEmpty { return "it is the prefix itself, so its file would have no name" }
@@ -63,15 +53,7 @@ enum KeyPath {
     }
 
     /// Returns the parts between the slashes.
-    static func names(in path: Bytes) -> [Bytes] {
-        var names: [Bytes] = []
-        var start = 0
-        while let end = path.firstIndex(of: slash, from: start) {
-            names.append(path[start..<end])
-            start = end + 1
-        }
-        return names + [path.dropFirst(start)]
-    }
+    static func names(in path: Bytes) -> [Bytes] { path.split(at: slash) }
 
     /// Returns the directories that contain these paths, without final slashes.
     static func parents(of paths: some Sequence<Bytes>) -> Set<Bytes> {

@@ -16,23 +16,30 @@ struct KeySource {
     /// The value of `--prefix`; `nil` if only the keys of the source are compared.
     let prefix: Bytes?
     let isV2: Bool
-    /// The start of the paths in a diff. `git apply` takes them from the top of the repository, and
-    /// silently skips those outside of the current directory.
-    let folder: Bytes
+    let directory: KeyDirectory?
+    /// The repository that takes the diff. `git apply` takes paths from its top, and silently skips
+    /// those outside of the current directory.
+    private(set) var git: Git
     private(set) var keys: KeySet
-    /// Returns whether the source never shows a key that has this name in its path.
-    let ignores: (Bytes) -> Bool
+    /// The keys that a file has selected. It tells nothing about others.
+    let selection: KeyArguments?
+    /// The directory that has all keys of a file which does not tell its selection.
+    let apparentScope: Bytes?
+    /// Whether the source never shows names that begin with `_`.
+    let lacksHidden: Bool
 
     /// - Parameter isWhole: whether the source must have all keys below the prefix.
     init(_ invocation: ToolInvocation, isWhole: Bool) throws(ToolError) {
         let name = invocation.arguments[0]
         let isDirectory = name != "-" && (try? PosixFileSystem().info(name))?.isDirectory == true
         isV2 = invocation.isOn("v2")
-        folder = isDirectory ? KeyDirectory.pathInRepository(of: name) : .empty
         prefix = try Self.prefix(invocation, isV2: isV2)
-        let source = try Self.read(name, isDirectory: isDirectory, below: prefix, isWhole: isWhole)
-        let isListing = source.isV2Listing
-        ignores = { isDirectory ? KeyPath.isOfTool($0) : isListing && $0.hasPrefix(Bytes("_")) }
+        directory = isDirectory ? try KeyDirectory(name) : nil
+        git = directory?.git ?? Git(Bytes("."))
+        if !isDirectory { git.folder = .empty }
+        let source = try Self.read(name, directory, below: prefix, isWhole: isWhole)
+        selection = source.selection
+        lacksHidden = source.lacksHidden
         keys = source.keys
         if isV2 {
             let (nodes, flaws) = V2Transfer.nodes(of: source)
@@ -48,6 +55,8 @@ struct KeySource {
                 V2Transfer.skipped(directory, "the v3 API has no directories").printAsNote()
             }
         }
+        apparentScope =
+            isDirectory || selection != nil ? nil : KeyPath.commonDirectory(of: keys.pairs.keys)
         if let prefix { keys = try Self.select(keys, below: prefix, of: name) }
     }
 
@@ -70,16 +79,18 @@ struct KeySource {
     }
 
     /// Returns the keys of a directory or a file.
-    private static func read(_ name: String, isDirectory: Bool, below prefix: Bytes?, isWhole: Bool)
+    private static func read(
+        _ name: String, _ directory: KeyDirectory?, below prefix: Bytes?, isWhole: Bool
+    )
         throws(ToolError) -> KeyFile
     {
-        if isDirectory {
+        if let directory {
             guard let prefix else {
                 throw .arguments(
                     "\(name) is a directory. Give --prefix with the start of its keys, such as "
                         + "--prefix /prod/pay/")
             }
-            return KeyFile(keys: try KeyDirectory(name).keys(below: prefix))
+            return KeyFile(keys: try directory.keys(below: prefix))
         }
         let file = try KeyFile(path: name)
         if isWhole, prefix != nil, file.isExcerpt || file.attempt != nil {

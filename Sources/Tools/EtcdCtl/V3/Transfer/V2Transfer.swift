@@ -16,6 +16,12 @@ enum V2Transfer {
 
     // MARK: Export
 
+    /// Returns the keys below a path.
+    static func selection(_ path: Bytes) -> KeyArguments {
+        let names = KeyPath.names(in: path).filter { !$0.isEmpty }
+        return KeyArguments(prefix: names.reduce([KeyPath.slash]) { $0 + $1 + [KeyPath.slash] })
+    }
+
     /// Passes the file with the keys at `path` to `write`, with the notes about what it lacks.
     ///
     /// - Throws: after that, if it lacks keys whose bytes could not be read.
@@ -29,7 +35,9 @@ enum V2Transfer {
         if found.pairs.isEmpty, !isRoot {
             throw ToolError("there is no v2 key or directory \(path.shellText)")
         }
-        let (file, unreadable, expiring) = file(of: found, isLossy: isLossy)
+        var (file, unreadable, expiring) = file(of: found, isLossy: isLossy)
+        file.selection = selection(path)
+        file.lacksHidden = !found.v2.hasHidden
         let omissions =
             unreadable.map { ($0, V2UndoKeys.notUTF8) }
             + expiring.map { ($0, "it is an empty directory with a TTL") }

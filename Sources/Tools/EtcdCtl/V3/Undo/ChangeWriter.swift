@@ -31,46 +31,72 @@ struct ChangeWriter {
 
     // MARK: Space
 
-    /// Returns the free space of the member that has the least, or `Int.max` if no limit is
-    /// known. `lack` is the text of an error if that is less than the changes need.
+    struct Space {
+        /// The free bytes in the fullest database, or fewer if the memory ends first; `Int.max` if
+        /// no limit is known.
+        var free = Int.max
+        /// The text of an error, if the changes do not fit.
+        var lack: String?
+        /// Whether they do not fit into the memory.
+        var isOfMemory = false
+    }
+
+    /// Returns the room for the changes.
     ///
     /// - Parameter warns: whether to name the members that cannot be asked.
-    func space(for changes: some Collection<UndoChange>, warns: Bool = false) async -> (
-        free: Int, lack: String?
-    ) {
+    func space(for changes: some Collection<UndoChange>, warns: Bool = false) async -> Space {
         let needed = Room.needed(for: changes)
-        guard needed > 0, let context = keys.v3 else { return (.max, nil) }
-        let room = await Room(context)
+        guard needed > 0 else { return Space() }
+        let room = await Room(keys)
         if warns, !room.unknown.isEmpty {
             ToolOutput.writeError(
                 "Warning: the changes need up to \(SizeText.text(needed)), and the quota of "
                     + "\(room.unknown.joined(separator: ", ")) could not be read.\n")
         }
+        var space = Space()
+        let memory = Room.memory(for: changes, isV2: keys is V2UndoKeys)
+        if memory > 0, let member = room.decisive, member.freeMemory < 1 << 50 {
+            space.free = Int(min(1e15, Double(needed) / Double(memory) * Double(member.freeMemory)))
+            if memory > member.freeMemory {
+                let text =
+                    "the changes need up to \(SizeText.text(memory)) of memory, but "
+                    + "\(member.endpoint) has only \(SizeText.text(member.freeMemory)) left for "
+                    + "stored data, beyond which all writes of the cluster fail"
+                return Space(free: 0, lack: text, isOfMemory: true)
+            }
+        }
         // etcd does not count v2 keys.
         let limited = room.members.filter { $0.quota > 0 && !($0.runsEtcd && keys is V2UndoKeys) }
-        guard let member = limited.min(by: { $0.free < $1.free }) else { return (.max, nil) }
-        if room.alarms.contains(.nospace) { return (0, "the alarm NOSPACE allows no writes") }
-        if needed <= member.free { return (member.free, nil) }
+        guard let member = limited.min(by: { $0.free < $1.free }) else { return space }
+        if room.alarms.contains(.nospace) {
+            return Space(free: 0, lack: "the alarm NOSPACE allows no writes")
+        }
+        if needed <= member.free { return Space(free: min(space.free, member.free)) }
         let sizes = [needed, member.free, member.quota].map { SizeText.text($0) }
-        return (
-            member.free,
-            "the changes need up to \(sizes[0]), but \(member.endpoint) has only \(sizes[1]) left "
-                + "of its quota of \(sizes[2]), beyond which all writes of the cluster fail"
-        )
+        return Space(
+            free: member.free,
+            lack: "the changes need up to \(sizes[0]), but \(member.endpoint) has only \(sizes[1]) "
+                + "left of its quota of \(sizes[2]), beyond which all writes of the cluster fail")
     }
 
     /// Returns advice on how to free space without losing the old keys.
-    func wayToRoom(saved: String?) async -> String {
+    func way(to space: Space, saved: String?) async -> String {
         let words = isImport ? "import" : "undo"
         let resumption = saved.map {
             "\(words) --resume \(Bytes($0).shellText)" + (invocation.isOn("yes") ? " --yes" : "")
         }
         let advice =
-            (saved.map { "The \(kept) are safe in \($0). " } ?? "") + "Raise --quota-backend-bytes"
-        guard let context = keys.v3, case let commands = await Room(context).remedies,
+            (saved.map { "The \(kept) are safe in \($0). " } ?? "")
+            + (space.isOfMemory ? "Give the members more memory" : "Raise --quota-backend-bytes")
+        // The history takes little memory, so its loss would hardly help.
+        guard !space.isOfMemory, let context = keys.v3,
+            case let commands = await Room(keys).remedies,
             !commands.isEmpty
         else {
-            return advice + ", or delete other keys and compact; there is no history to drop. Then "
+            return advice
+                + (space.isOfMemory
+                    ? ", or delete other keys; see space.md#the-memory-is-full. Then "
+                    : ", or delete other keys and compact; there is no history to drop. Then ")
                 + (resumption.map { "run:\n  " + invocation.suggestion($0) }
                     ?? "repeat this command.")
         }
@@ -121,7 +147,7 @@ struct ChangeWriter {
             report(outcome, of: change.key)
             progress.advance(to: outcomes.count, of: total)
         }
-        var isFull = false
+        var room = Space()
         do throws(ToolError) {
             var rest = changes[...]
             // A reading is too high if the fullest member has not responded.
@@ -129,19 +155,16 @@ struct ChangeWriter {
             while !rest.isEmpty {
                 // Checks the space again and again, because other clients write, too, and the need
                 // is only an estimate.
-                let (free, lack): (Int, String?) =
-                    if let known, rest.count == total { (known, nil) } else {
+                room =
+                    if let known, rest.count == total { Space(free: known) } else {
                         await space(for: rest)
                     }
-                leastFree = min(leastFree, free)
+                leastFree = min(leastFree, room.free)
                 let portion =
-                    lack == nil
+                    room.lack == nil
                     ? Room.portion(of: rest, free: leastFree)
                     : Array(rest.prefix { $0.value == nil })
-                if let lack, portion.isEmpty {
-                    isFull = true
-                    throw ToolError(lack)
-                }
+                if let lack = room.lack, portion.isEmpty { throw ToolError(lack) }
                 try await keys.write(portion, ended: note)
                 rest = rest.dropFirst(portion.count)
                 if !rest.isEmpty { try? await Task.sleep(for: Self.commitPause) }
@@ -150,8 +173,8 @@ struct ChangeWriter {
         } catch {
             let written = outcomes.values.count { $0 == .restored }
             let next =
-                isFull || error.message.contains("database space exceeded")
-                ? await wayToRoom(saved: saved)
+                error.message == room.lack || error.message.contains("database space exceeded")
+                ? await way(to: room, saved: saved)
                 : "To continue, repeat the command" + (saved.map { " with --resume \($0)" } ?? "")
             throw ToolError(
                 "\(error.message); at least \(written) of \(total) keys are \(done). " + next)

@@ -9,6 +9,9 @@ import NIOCore
 import RuntimeCore
 
 enum HistoryCommand {
+    /// After so many repairs, the search for a mistake ends, because each needs the history again.
+    private static let repairsMax = 6
+
     static let command = ToolCommand(
         use: "history [options] <key>",
         short: "List the past values of a key, or the changes under a prefix, oldest first.",
@@ -56,7 +59,8 @@ enum HistoryCommand {
             // For a single key, suggests only the last change, because `undo` skips a key that has
             // changed since.
             if let loss = try? await largestLoss(
-                in: history.events, times: times, mayNarrow: invocation.isOn("prefix"), context),
+                in: history.events, of: keys, times: times, mayNarrow: invocation.isOn("prefix"),
+                context),
                 isSummary || loss.revisions.upperBound == revisions.last
             {
                 suggestUndo(of: loss, invocation)
@@ -155,7 +159,8 @@ enum HistoryCommand {
 
     /// Returns the most likely mistake among the events that an undo can revert.
     private static func largestLoss(
-        in events: [Event], times: [Int64: RevisionTime], mayNarrow: Bool, _ context: CommandContext
+        in events: [Event], of range: KeyArguments, times: [Int64: RevisionTime], mayNarrow: Bool,
+        _ context: CommandContext
     ) async throws(GRPCStatus) -> Loss? {
         guard let key = events.first?.kv?.key else { return nil }
         let oldest = try await context.oldestRevision(asking: key)
@@ -173,9 +178,20 @@ enum HistoryCommand {
             // The copy lets the response with its values be freed.
             if pair.lease != 0 { leased.insert(Bytes(pair.key.array)) }
         }
-        return ProgressLine.during("looking for mistakes") {
-            Loss.largest(in: undoable, leased: leased, times: times, mayNarrow: mayNarrow)
+        var repairs: [ClosedRange<Int64>] = []
+        while repairs.count < repairsMax {
+            let loss = ProgressLine.during("looking for mistakes") {
+                Loss.largest(
+                    in: undoable, leased: leased, times: times, mayNarrow: mayNarrow,
+                    except: repairs)
+            }
+            guard let loss,
+                try await context.isRepair(loss, among: undoable, of: range, oldest: oldest)
+            else { return loss }
+            // A large undo has many bursts, so the search then skips to the later changes.
+            repairs.append(repairs.count < 2 ? loss.revisions : 0...loss.revisions.upperBound)
         }
+        return nil
     }
 
     /// Prints an `undo` command for the revisions that are most likely a mistake.

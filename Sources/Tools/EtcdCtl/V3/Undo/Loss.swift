@@ -48,6 +48,9 @@ struct Loss: Sendable {
             ? lost : "\(lost); \(created.count) created\(Self.names(of: created))"
     }
 
+    /// Returns whether an undo of the burst would select the key of an event.
+    func covers(_ event: Event) -> Bool { event.kv?.key.hasPrefix(prefix ?? .empty) == true }
+
     /// Returns a list of the keys if they are few, and otherwise of their directories.
     private static func names(of keys: Set<Bytes>) -> OutputText {
         let isFew = keys.count <= namesMax
@@ -72,8 +75,10 @@ struct Loss: Sendable {
     ///   - leased: the keys that had a lease before the first event.
     ///   - mayNarrow: whether the result may have a `prefix`. If not, any unrelated revision ends a
     ///     burst.
+    ///   - repairs: revisions in which no mistake ends.
     static func largest(
-        in events: [Event], leased: Set<Bytes> = [], times: [Int64: RevisionTime], mayNarrow: Bool
+        in events: [Event], leased: Set<Bytes> = [], times: [Int64: RevisionTime], mayNarrow: Bool,
+        except repairs: [ClosedRange<Int64>] = []
     ) -> Loss? {
         var bursts: [Loss] = []
         var open: [ChangeSummary.Kind: Int] = [:]
@@ -103,7 +108,7 @@ struct Loss: Sendable {
                 bursts[place].pass(touched, mayNarrow: mayNarrow)
             }
             guard let first = lost.first else { continue }
-            if let place = open[kind], bursts[place].continues(at: revision, lost, touched, times) {
+            if let place = open[kind], bursts[place].continues(at: revision, touched, times) {
                 bursts[place].add(revision, lost, touched)
             } else {
                 open[kind] = bursts.count
@@ -111,6 +116,7 @@ struct Loss: Sendable {
                 bursts[bursts.count - 1].add(revision, lost, touched)
             }
         }
+        bursts.removeAll { burst in repairs.contains { $0.contains(burst.revisions.upperBound) } }
         let restorable = bursts.filter { burst in
             burst.keys.contains { burst.revisions.contains(lastChanges[$0] ?? 0) }
         }
@@ -127,7 +133,7 @@ struct Loss: Sendable {
     /// Returns whether a revision belongs to this burst. Most overwrites are intended, so they
     /// continue a burst only within one directory, and only if their times are known.
     private func continues(
-        at revision: Int64, _ lost: [Bytes], _ touched: [Bytes], _ times: [Int64: RevisionTime]
+        at revision: Int64, _ touched: [Bytes], _ times: [Int64: RevisionTime]
     ) -> Bool {
         let last = revisions.upperBound
         let before = times[last]?.time ?? 0
@@ -141,7 +147,7 @@ struct Loss: Sendable {
             ? now - before <= pauseMax
             : kind == .deleted && revision - last <= Self.pauseRevisionsMax
         return isSoon && length > foreign && (kind == .deleted || staysInDirectory)
-            && !lost.contains(where: keys.contains)
+            && !touched.contains(where: keys.contains)
     }
 
     private mutating func add(_ revision: Int64, _ lost: [Bytes], _ touched: [Bytes]) {

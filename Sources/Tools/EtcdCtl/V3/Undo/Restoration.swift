@@ -6,7 +6,6 @@ import EtcdMembership
 import EtcdProto
 import EtcdToolSupport
 import RuntimeCore
-import RuntimePosix
 
 /// One run of `undo`, which gives some keys of a cluster the state in `wanted`.
 struct Restoration {
@@ -58,17 +57,17 @@ struct Restoration {
         }
         for key in plan.conflicts { writer.report(.conflict, of: key) }
         let isSmall = Room.size(ofRecords: puts.map(\.length)) <= Self.smallBytes
-        let needed = Room.needed(for: puts)
+        let needed = Room.needed(for: plan.changes)
         let freed = Room.size(
             ofRecords: deletions.map { $0.key.count + ($0.present?.value.count ?? 0) })
-        let space = await writer.space(for: puts, warns: !isSmall)
+        let space = await writer.space(for: plan.changes, warns: !isSmall)
         // If deleting the new keys frees enough space, continue: a compaction helps only after that
         // deletion.
-        if let lack = space.lack, space.free + freed < needed {
+        if let lack = space.lack, space.isOfMemory || space.free + freed < needed {
             // The database is nearly full, so an automatic compaction may soon delete the old keys.
             if saved == nil, !invocation.isOn("dry-run") { saved = try? await save(present) }
             throw ToolError(
-                "\(lack). Nothing was changed. " + (await writer.wayToRoom(saved: saved)))
+                "\(lack). Nothing was changed. " + (await writer.way(to: space, saved: saved)))
         }
         // Unlike an import, an undo restores what it can. But its preview must not promise more.
         if !plan.changes.isEmpty, invocation.isOn("dry-run") || !invocation.isOn("yes") {
@@ -92,7 +91,7 @@ struct Restoration {
         }
         let outcomes = try await writer.write(plan.changes, saved: saved)
         try await writer.check(plan, outcomes, saved: saved)
-        if let saved { try? PosixFileSystem().remove(saved) }
+        if let saved { SavedFile.remove(saved) }
     }
 
     /// Returns the path of the file for `--resume`; `nil` if the purpose needs none.
@@ -104,7 +103,7 @@ struct Restoration {
             range: range, isV2: isV2, keepsNew: keepsNew,
             start: start ?? UndoPlan.Start(revision: present.revision, found: permanent))
         do throws(FileError) {
-            return try KeyFile(keys: wanted, attempt: attempt).save(for: attempt.cluster)
+            return try SavedFile.save(KeyFile(keys: wanted, attempt: attempt), for: attempt.cluster)
         } catch {
             throw ToolError(
                 "cannot save the old keys to a file, so a compaction could interrupt the undo: "

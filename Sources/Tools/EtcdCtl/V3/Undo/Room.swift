@@ -1,11 +1,12 @@
-//  Estimates whether writes fit into the space quota. If they exceed it, the NOSPACE alarm stops
-//  all writes of the cluster.
+//  Estimates whether writes fit into the space quota and the memory. If they exceed either, the
+//  NOSPACE alarm stops all writes of the cluster.
 
 import EtcdClient
 import EtcdHTTPClient
 import EtcdNet
 import EtcdProto
 import EtcdToolSupport
+import JSON
 import NIOCore
 import RuntimeCore
 
@@ -23,6 +24,8 @@ struct Room: Sendable {
         let revision: Int
         /// The revision of the last compaction, if it is known.
         var compacted = 0
+        /// The memory that is left for stored data.
+        var freeMemory = Int.max
 
         var free: Int { max(0, quota - used) }
     }
@@ -45,6 +48,8 @@ struct Room: Sendable {
     /// The names of the members whose quota could not be read.
     private(set) var unknown: [String] = []
     private(set) var alarms: Set<AlarmType> = []
+    /// The member that limits the memory: writes go on while a quorum of the voters has room.
+    private(set) var decisive: Member?
 
     /// Returns an estimate of the bytes that records take in the database.
     ///
@@ -79,6 +84,25 @@ struct Room: Sendable {
             changes.count, V3UndoKeys.batchCount) * putOverhead
     }
 
+    /// Returns an estimate of the memory that the changes add to the stored data, with a reserve.
+    ///
+    /// A member holds v2 keys with their values, which it counts as JSON. Of v3 keys, it holds the
+    /// names without their common start, and the revisions, which only a compaction frees.
+    static func memory(for changes: some Collection<UndoChange>, isV2: Bool) -> Int {
+        if changes.allSatisfy({ $0.value == nil }) { return 0 }
+        let shared = KeyPath.commonDirectory(of: changes.map(\.key)).count
+        return changes.reduce(0) { sum, change in
+            guard isV2 else {
+                return sum
+                    + (change.present == nil ? 100 + (change.key.count - shared) * 3 / 2 : 64)
+            }
+            let sizes = [change.value, change.present?.value].map { value in
+                value.map { 256 + 2 * change.key.escapedCount + $0.escapedCount } ?? 0
+            }
+            return sum + MemoryShares.allocatedBytes(for: sizes[0] - sizes[1])
+        }
+    }
+
     /// Returns the first changes, which can be written before the free space must be read again.
     /// They fill about a quarter of it, but never less than a whole transaction. Deletions are
     /// never divided, because a v2 directory is deleted after its content.
@@ -95,9 +119,9 @@ struct Room: Sendable {
 
     /// Reads the sizes from the configured endpoints, and from the advertised client URLs of all
     /// members.
-    init(_ context: CommandContext) async {
-        let client = context.settings.client
-        let list = try? await context.cluster.call(
+    init(_ keys: any UndoKeys) async {
+        let (client, context) = (keys.settings.client, keys.v3)
+        let list = try? await context?.cluster.call(
             MemberListRequest(), until: .now() + Self.timeout)
         let listed = (list?.members ?? []).filter { $0.id != 0 && !$0.clientURLs.isEmpty }
         let urls = listed.compactMap { $0.clientURLs.first(where: client.permits) }
@@ -109,7 +133,7 @@ struct Room: Sendable {
         }
         // The port may serve only gRPC.
         if members.isEmpty,
-            let status = try? await context.cluster.call(
+            let status = try? await context?.cluster.call(
                 StatusRequest(), until: .now() + Self.timeout),
             status.dbSizeQuota != 0
         {
@@ -119,8 +143,13 @@ struct Room: Sendable {
                     used: Int(status.dbSize),
                     quota: Int(status.dbSizeQuota), revision: Int(status.header?.revision ?? 0)))
         }
-        let raised = try? await context.cluster.call(AlarmRequest(), until: .now() + Self.timeout)
+        let raised = try? await context?.cluster.call(AlarmRequest(), until: .now() + Self.timeout)
         alarms = Set(raised?.alarms.map(\.alarm) ?? [])
+        let learners = Set(listed.filter(\.isLearner).map(\.id))
+        let voters = Dictionary(members.map { ($0.id, $0) }) { first, _ in first }.values
+            .filter { !learners.contains($0.id) }.sorted { $0.freeMemory > $1.freeMemory }
+        let count = max(voters.count, listed.count - learners.count)
+        decisive = voters.prefix(count / 2 + 1).last
         unknown = listed.filter { each in !members.contains { $0.id == each.id } }.map(\.name)
         if members.isEmpty, unknown.isEmpty { unknown = ["the members"] }
     }
@@ -158,10 +187,15 @@ struct Room: Sendable {
             let quota = value("etcd_server_quota_backend_bytes"),
             let used = value("etcd_mvcc_db_total_size_in_\(runsEtcd ? "" : "use_in_")bytes")
         else { return nil }
+        let stored = ["keys", "leases", "users", "v2_keys"].reduce(0) {
+            $0 + min(1 << 50, max(0, value("etcd_swift_stored_memory_bytes{kind=\"\($1)\"}") ?? 0))
+        }
+        let limit = value("etcd_swift_stored_memory_limit_bytes").map { max(0, $0) } ?? .max
         return Member(
             id: id, endpoint: endpoint, used: max(0, used), quota: max(0, quota),
             runsEtcd: runsEtcd,
             revision: value("etcd_debugging_mvcc_current_revision") ?? 0,
-            compacted: value("etcd_debugging_mvcc_compact_revision") ?? 0)
+            compacted: value("etcd_debugging_mvcc_compact_revision") ?? 0,
+            freeMemory: max(0, limit - stored))
     }
 }

@@ -1,6 +1,7 @@
 //  The file from which an undo or an import is resumed, or an import is taken back.
 
 import CommandLineParser
+import Crypto
 import EtcdMembership
 import EtcdToolSupport
 import Glibc
@@ -10,58 +11,123 @@ import RuntimePosix
 extension KeyFile {
     /// Reads the file that `--resume` names.
     static func attempt(at path: String) throws(ToolError) -> (KeyFile, Attempt) {
-        guard isOwn(path) else {
-            throw .arguments(
-                "--resume takes the file that an undo or an import printed, but \"\(path)\" does "
-                    + "not exist, or belongs to another user. A successful undo deletes its file.")
-        }
-        let file = try KeyFile(path: path)
+        let file = try KeyFile(try SavedFile.read(path), name: path)
         guard let attempt = file.attempt else {
             throw .arguments(
                 "no undo or import has saved \(path); omit --resume to import an export")
         }
         return (file, attempt)
     }
+}
 
-    /// The directory of the saved files: `TMPDIR`, or else `/var/tmp`, which survives
-    /// a reboot.
+/// The files of undos and imports, by the names that `--resume` takes.
+///
+/// That of a finished import may have the only copy of the old values, but nobody may ever need it.
+/// So it is encrypted, and its name is the path, a colon and the key, which is stored nowhere.
+enum SavedFile {
+    /// For how long an encrypted file is kept.
+    static let days = 7
+    private static let ending = ".sealed"
+
+    /// The directory of the saved files: `TMPDIR`, or else `/var/tmp`, which survives a reboot.
     private static var folder: String {
         if let given = getenv("TMPDIR"), given.pointee != 0 { return String(cString: given) }
         return access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp"
     }
 
-    /// Returns the paths of the files that unfinished undos have left for this cluster.
-    static func saved(for cluster: String) -> [String] {
-        let names = (try? PosixFileSystem().list(folder)) ?? []
-        return names.filter { $0.hasPrefix("etcd-undo-\(cluster)-") && $0.hasSuffix(".json") }
-            .map { "\(folder)/\($0)" }.filter(isOwn)
-    }
-
-    /// Returns whether a file exists and belongs to this user. Other users can create files in the
-    /// same directory.
-    private static func isOwn(_ path: String) -> Bool {
-        var info = stat()
-        return lstat(path, &info) == 0 && info.st_uid == geteuid()
-    }
-
-    /// Writes these keys durably to a new file that only this user can read, and returns its path.
-    func save(for cluster: String) throws(FileError) -> String {
+    /// Writes keys durably to a new file that only this user can read, and returns its path.
+    static func save(_ file: KeyFile, for cluster: String) throws(FileError) -> String {
         // The name is random, so that an attacker cannot put a symbolic link there first.
-        let command: String = attempt?.replaced == nil ? "undo" : "import"
-        let name =
-            "etcd-\(command)-\(cluster)-\(String(SystemEntropy.seed() | 1 << 63, radix: 16)).json"
-        let files = PosixFileSystem()
+        let command: String = file.attempt?.replaced == nil ? "undo" : "import"
+        let number = String(SystemEntropy.seed() | 1 << 63, radix: 16)
         let progress = ProgressLine("saving the keys for --resume")
         defer { progress.finish() }
-        let path = "\(Self.folder)/\(name)"
+        let path = "\(folder)/etcd-\(command)-\(cluster)-\(number).json"
+        try write(file.bytes, to: path)
+        return path
+    }
+
+    /// Replaces a file atomically by one that only this user can read.
+    static func write(_ content: [UInt8], to path: String) throws(FileError) {
         do throws(FileError) {
-            try files.replaceAtomically(
-                path, temporary: "\(path).part", with: bytes, permissions: 0o600)
+            try PosixFileSystem().replaceAtomically(
+                path, temporary: "\(path).part", with: content, permissions: 0o600)
         } catch {
-            try? files.remove("\(path).part")
+            remove("\(path).part")
             throw error
         }
-        return path
+    }
+
+    /// Encrypts a file, and returns its new name; `nil` if it stays as it is.
+    static func seal(_ name: String) -> String? {
+        if parts(of: name).key != nil { return name }
+        let secret = RandomText.make()
+        guard let content = try? PosixFileSystem().contents(of: name),
+            let box = try? ChaChaPoly.seal(content, using: key(secret)),
+            (try? write(Array(box.combined), to: name + ending)) != nil
+        else { return nil }
+        remove(name)
+        return "\(name)\(ending):\(secret)"
+    }
+
+    fileprivate static func read(_ name: String) throws(ToolError) -> [UInt8] {
+        let (path, key) = parts(of: name)
+        guard age(of: path) != nil else {
+            throw .arguments(
+                "--resume takes the file that an undo or an import printed last, but \"\(path)\" "
+                    + "does not exist, or belongs to another user. A successful undo deletes its "
+                    + "file.")
+        }
+        let content = try ToolInput.all(of: path)
+        guard path.hasSuffix(ending) else { return content }
+        guard let key, let box = try? ChaChaPoly.SealedBox(combined: content),
+            let opened = try? ChaChaPoly.open(box, using: key)
+        else {
+            throw .arguments(
+                "\(path) is encrypted. Give the whole name that the import printed, with the key "
+                    + "after its colon.")
+        }
+        return Array(opened)
+    }
+
+    static func remove(_ name: String) { try? PosixFileSystem().remove(parts(of: name).path) }
+
+    /// Deletes the old files of finished imports.
+    static func removeExpired(except kept: String?) {
+        for path in own(start: "etcd-import-", end: ending)
+        where age(of: path) ?? 0 > days * 86_400 && kept?.hasPrefix(path) != true {
+            remove(path)
+        }
+    }
+
+    /// Returns the paths of the files that unfinished undos have left for this cluster.
+    static func undos(for cluster: String) -> [String] {
+        own(start: "etcd-undo-\(cluster)-", end: ".json")
+    }
+
+    private static func own(start: String, end: String) -> [String] {
+        ((try? PosixFileSystem().list(folder)) ?? [])
+            .filter { $0.hasPrefix(start) && $0.hasSuffix(end) }
+            .map { "\(folder)/\($0)" }.filter { age(of: $0) != nil }
+    }
+
+    /// Returns the seconds since a file was written; `nil` unless it belongs to this user. Other
+    /// users can create files in the same directory.
+    private static func age(of path: String) -> Int? {
+        var info = stat()
+        guard lstat(path, &info) == 0, info.st_uid == geteuid() else { return nil }
+        return time(nil) - info.st_mtim.tv_sec
+    }
+
+    private static func parts(of name: String) -> (path: String, key: SymmetricKey?) {
+        guard let colon = name.lastIndex(of: ":"), name[..<colon].hasSuffix(ending) else {
+            return (name, nil)
+        }
+        return (String(name[..<colon]), key(String(name[colon...].dropFirst())))
+    }
+
+    private static func key(_ secret: String) -> SymmetricKey {
+        SymmetricKey(data: SHA256.hash(data: Array(secret.utf8)))
     }
 }
 

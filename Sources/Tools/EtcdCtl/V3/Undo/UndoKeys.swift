@@ -24,6 +24,8 @@ protocol UndoKeys: Sendable {
     /// authenticate with the v3 API.
     var v3: CommandContext? { get }
 
+    var settings: CommandSettings { get }
+
     /// Returns the ID of the cluster, in hexadecimal.
     func clusterID() async throws(ToolError) -> String
 
@@ -63,6 +65,7 @@ final class V3UndoKeys: UndoKeys {
     }
 
     var v3: CommandContext? { context }
+    var settings: CommandSettings { context.settings }
 
     // MARK: Reading
 
@@ -148,7 +151,7 @@ final class V3UndoKeys: UndoKeys {
             if oldest > 1, !reason.contains("future") {
                 message += " For an older one, use --from-backup together with --to."
                 message += " That deletes the keys created since, unless you add --keep-new."
-                for path in KeyFile.saved(for: (try? await clusterID()) ?? "") {
+                for path in SavedFile.undos(for: (try? await clusterID()) ?? "") {
                     message += " To finish an earlier undo, give --resume \(path)."
                 }
             }

@@ -126,9 +126,9 @@ struct UndoPlan: Sendable {
     ///
     /// - Parameters:
     ///   - isWhole: whether to show all, or only as much as a person will read.
-    ///   - prefix: the start of all keys, which the diff replaces by `folder`.
-    func show(isWhole: Bool, below prefix: Bytes = .empty, in folder: Bytes = .empty) {
-        Preview(changes, below: prefix, in: folder, isWhole: isWhole).text.print()
+    ///   - prefix: the start of all keys, which the diff replaces by the folder of `git`.
+    func show(isWhole: Bool, below prefix: Bytes = .empty, in git: Git = Git()) {
+        Preview(changes, below: prefix, in: git, isWhole: isWhole).text.print()
         for key in leased.prefix(isWhole ? .max : Self.linesMax) { Self.showLeased(key) }
         if !isWhole, leased.count > Self.linesMax {
             ToolOutput.write("! and \(leased.count - Self.linesMax) more are skipped\n")

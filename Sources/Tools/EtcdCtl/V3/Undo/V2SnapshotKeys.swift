@@ -57,11 +57,7 @@ package enum V2SnapshotKeys {
             return false
         }
         try await V2Transfer.export(Bytes("/"), settings) { file, notes throws(ToolError) in
-            do throws(FileError) {
-                try PosixFileSystem().replaceAtomically(
-                    path, temporary: "\(path).part", with: file.bytes, permissions: 0o600)
-            } catch {
-                try? PosixFileSystem().remove("\(path).part")
+            do throws(FileError) { try SavedFile.write(file.bytes, to: path) } catch {
                 throw ToolError(error)
             }
             ToolOutput.writeError(notes)

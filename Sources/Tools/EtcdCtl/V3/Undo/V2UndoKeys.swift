@@ -58,6 +58,7 @@ struct V2UndoKeys: UndoKeys {
         path: Bytes("/v2/keys/"), query: [("quorum", "?")], isExact: true)
 
     let v3: CommandContext?
+    let settings: CommandSettings
     private let cluster: V2Cluster
     /// The path of the keys, without a trailing slash. It is empty for the root.
     private let path: [UInt8]
@@ -74,6 +75,7 @@ struct V2UndoKeys: UndoKeys {
 
     init(_ settings: CommandSettings, path: Bytes, isTransfer: Bool = false) async throws(ToolError)
     {
+        self.settings = settings
         var probing = settings
         probing.client.isProbe = true
         v3 = try? await CommandContext(probing)
