@@ -93,6 +93,7 @@ package struct ShellCommand: Sendable {
                 if count <= 0 { streams[place].fd = -1 } else { received[place] += part[..<count] }
             }
         }
-        (bytes, errors) = (Bytes(received[1]), Bytes(received[2]))
+        bytes = Bytes(received[1])
+        errors = Bytes(received[2])
     }
 }

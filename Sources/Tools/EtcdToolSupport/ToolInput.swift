@@ -10,9 +10,10 @@ package enum ToolInput {
     /// - Parameters:
     ///   - path: `-` for standard input.
     ///   - check: gets the first MiB of a longer input, and may refuse it.
-    /// - Throws: also if the input exceeds `InputLimit`.
+    /// - Throws: also if the input exceeds the limit.
     package static func all(
-        of path: String = "-", check: (Bytes) throws(ToolError) -> Void = { _ in }
+        of path: String = "-", within limit: InputLimit = .source,
+        check: (Bytes) throws(ToolError) -> Void = { _ in }
     ) throws(ToolError) -> [UInt8] {
         let name: String = path == "-" ? "standard input" : path
         let file: Int32 = path == "-" ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC)
@@ -20,7 +21,7 @@ package enum ToolInput {
         defer { if path != "-" { close(file) } }
         var info = stat()
         let size: Int = fstat(file, &info) == 0 ? info.st_size : 0
-        if size > InputLimit.bytesMax { throw InputLimit.error(name) }
+        if size > limit.bytesMax { throw limit.error(name) }
         var input: [UInt8] = []
         input.reserveCapacity(size)
         var part = [UInt8](repeating: 0, count: 64 << 10)
@@ -31,7 +32,7 @@ package enum ToolInput {
             }
             if count == 0 { return input }
             input += part.prefix(count)
-            if input.count > InputLimit.bytesMax { throw InputLimit.error(name) }
+            if input.count > limit.bytesMax { throw limit.error(name) }
             if (input.count - count..<input.count).contains(1 << 20) { try check(Bytes(input)) }
         }
     }

@@ -62,6 +62,8 @@ INCOMPLETE = {
     "outdated submodule": (SUBMODULE + CLONE + """git submodule -q update --init --recursive
         cd 'pay/sha red'; git rm -q db; git commit -qm Other""", "another commit"),
     "deleted submodule": (SUBMODULE + CLONE + "rmdir 'pay/sha red'", "submodule"),
+    "submodule without updates": (SUBMODULE + CLONE + "git config 'submodule.pay/sha red.update' none", "submodule"),
+    "hidden deletion": (CLONE + "git update-index --assume-unchanged pay/app.ini; rm pay/app.ini", "hides"),
     "sparse": (CLONE + "git sparse-checkout set pay/other", "sparse"),
     "sparse index": (CLONE + "git sparse-checkout set --sparse-index pay/other", "sparse"),
     "failed clone": (CLONE + "rm -r .git/index pay/deep", "never finished"),
@@ -69,12 +71,13 @@ INCOMPLETE = {
 UNFINISHED = {
     "merge": (CONFLICT + "! git merge other", "git -C clone/pay merge --abort"),
     "merge with added markers": (CONFLICT + "! git merge other; git add .", "merge --abort"),
-    "rebase": (CONFLICT + "! git rebase other; git checkout -q --ours pay; git add .", "rebase --abort"),
+    "rebase": (CONFLICT + "GIT_SEQUENCE_EDITOR='sed -i 1ibreak' git rebase -qi other", "rebase --abort"),
     "cherry-pick": (CONFLICT + "! git cherry-pick other", "cherry-pick --abort"),
     "stash": (CONFLICT + "echo x > pay/app.ini; git stash -q; git checkout -q other; ! git stash pop", "conflict"),
     "killed checkout": (CLONE + "touch .git/index.lock; rm -r pay/deep", "index.lock"),
     "link as a file": ("cd origin; ln -s app.ini pay/link; git add .; git commit -qm Link; cd ..; "
                        "git clone -q -c core.symlinks=false origin clone", "symbolic link"),
+    "work tree without its repository": ("git -C origin worktree add -q ../clone; rm -rf origin", "not a git repo"),
     "corrupted index": (CLONE + "echo x > .git/index", "index file smaller than expected"),
 }
 
@@ -87,7 +90,9 @@ def test_incomplete_checkout(place, kind):
     for key, value in wanted.items():
         place.put("/p/" + key, value)
     shell(place, steps)
-    follow(place, refused(place, cause))
+    message = refused(place, cause)
+    assert place.ctl(*EXPORT, code=1).stderr.decode() == message
+    follow(place, message)
     place.write("clone/pay", {"new": b"1"})
     place.ctl(*IMPORT)
     assert place.keys("/p/") == wanted | {"new": b"1"}
@@ -104,6 +109,42 @@ def test_unfinished_checkout(place, kind):
 def test_gap_elsewhere_in_the_repository(place):
     shell(place, SUBMODULE + CLONE + "git sparse-checkout set pay/deep")
     place.ctl("diff", "clone/pay/deep", "--prefix", "/p/deep/")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("hook, command", [
+    ("post-merge", "merge --no-edit other"), ("post-rewrite", "rebase other"), ("post-commit", "cherry-pick other")])
+def test_import_in_a_hook(place, hook, command):
+    shell(place, CLONE + """git checkout -qb other; echo 1 > pay/a; git add .; git commit -qm A
+        git checkout -q main; echo 1 > pay/b; git add .; git commit -qm B""")
+    place.write("clone/.git/hooks", {hook: f"#!/bin/sh\ncd ..; {' '.join(place.command(*IMPORT))}".encode()})
+    shell(place, f"cd clone; chmod +x .git/hooks/{hook}; git {command}")
+    assert place.keys("/p/") == FILES | {"a": b"1\n", "b": b"1\n"}
+
+
+@pytest.mark.long
+def test_work_tree_of_a_bare_repository(place, monkeypatch):
+    shell(place, "git clone -q --bare origin bare; mkdir clone; echo '*.env' > clone/.gitignore")
+    monkeypatch.setenv("GIT_DIR", "bare")
+    monkeypatch.setenv("GIT_WORK_TREE", "clone")
+    shell(place, "git checkout -qf main; echo secret > clone/pay/local.env")
+    place.ctl(*IMPORT)
+    assert place.keys("/p/") == FILES
+
+
+@pytest.mark.long
+def test_name_in_another_case(place):
+    shell(place, CLONE + "git config core.ignorecase true; mv pay/app.ini pay/App.ini")
+    place.ctl(*IMPORT)
+    assert place.keys("/p/") == FILES
+
+
+@pytest.mark.long
+def test_ignored_file_in_the_way_of_an_export(place):
+    shell(place, CLONE + "echo build/ > .gitignore; mkdir pay/build; touch pay/build/out")
+    place.put("/p/build", "1")
+    assert b'"build/out"' in place.ctl(*EXPORT, code=1).stderr
+    assert place.files("clone/pay") == FILES | {"build/out": b""}
 
 
 @pytest.mark.long
@@ -149,6 +190,9 @@ def test_converted_checkout(place, setting):
     shell(place, CLONE + f"{setting}; rm -r pay; git checkout -q .")
     assert b'"/p/app.ini": git converts' in place.ctl(*IMPORT, code=1).stderr
     assert b"git converts" in place.ctl("diff", *SOURCE, code=1).stderr
+    if "autocrlf" in setting:
+        shell(place, "echo '* -text' > clone/.gitattributes; touch clone/pay/app.ini")
+        assert b'"/p/app.ini": git converts' in place.ctl(*IMPORT, code=1).stderr
     assert place.keys("/p/") == FILES
     # Once the keys have the converted form, that form is known to be wanted.
     place.ctl(*IMPORT, "--force")
@@ -161,8 +205,9 @@ def test_files_that_do_not_belong(place, monkeypatch):
     shell(place, CLONE + """printf '*.env\\nbuild/\\n' > .gitignore; echo mine.txt > .git/info/exclude
         cd pay; echo 1 | tee kept.env kept.orig; git add -f kept.env kept.orig; mkdir build; ln -s / build/link""")
     strays = dict.fromkeys(["local.env", "build/out", "mine.txt", "app.ini.orig", "deep/key.rej", "app.ini.bak",
-                            "app_BACKUP_4711.ini", "app_REMOTE_4711.ini"], b"secret")
+                            "app_BACKUP_4711.ini", "app_REMOTE_4711.ini", "app.ini.OLD", "app.ini:Zone.Identifier"], b"secret")
     wanted = FILES | {"kept.env": b"1\n", "kept.orig": b"1\n", ":(new) *": b"a\r\n"}
+    wanted |= dict.fromkeys(["API_BASE_1", "game.save", "db.bak/url"], b"1")
     place.write("clone/pay", strays | wanted)
     # Git could never have had the files of these keys.
     by_hand = dict.fromkeys(["local.env", "absent.env", "build/other"], b"by hand")
@@ -170,12 +215,12 @@ def test_files_that_do_not_belong(place, monkeypatch):
         place.put("/p/" + key, value)
     # A hook has these variables.
     monkeypatch.setenv("GIT_DIR", ".")
-    assert b"app.ini.bak" in place.ctl(*IMPORT).stderr
+    assert b"app.ini.OLD" in place.ctl(*IMPORT).stderr
     assert place.keys("/p/") == wanted | by_hand
     assert place.ctl("diff", *SOURCE).stdout == b""
     assert b'"local.env"' in place.ctl(*EXPORT, code=1).stderr
     place.ctl("del", "/p/local.env")
-    assert b"git ignores" in place.ctl(*EXPORT).stderr
+    assert b"git add --force" in place.ctl(*EXPORT).stderr
     assert place.files("clone/pay") == strays | wanted | {"absent.env": b"by hand", "build/other": b"by hand"}
     place.ctl("del", "/p/absent.env")
     place.ctl(*EXPORT)
@@ -193,7 +238,7 @@ def test_directory_outside_of_git(place, monkeypatch, kind):
         (place.directory / "bin").mkdir()
         (place.directory / "bin/sh").symlink_to(shutil.which("sh"))
         monkeypatch.setenv("PATH", str(place.directory / "bin"))
-    place.ctl(*IMPORT)
+    assert (b"git is not installed" in place.ctl(*IMPORT).stderr) == (kind == "no git")
     assert place.keys("/p/") == FILES | others
 
 

@@ -35,17 +35,6 @@ def everywhere(*kinds):
     return pytest.mark.parametrize("place", kinds or ["ours", "etcd", "ours-v2", "etcd-v2"], indirect=True)
 
 
-def asking(place, closing, *words):
-    """Starts an import, and returns when it waits for the answer."""
-    process = closing(subprocess.Popen(place.command("import", *words, *place.flags), cwd=place.directory,
-                                       stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE))
-    shown = b""
-    while not shown.endswith(b"[y/N] "):
-        assert (byte := os.read(process.stderr.fileno(), 1)), shown
-        shown += byte
-    return process
-
-
 @pytest.mark.long_except("ours")
 @everywhere()
 def test_recipe_with_git(place):
@@ -69,7 +58,7 @@ def test_recipe_with_git(place):
     place.ctl("import", *prod, "--yes")
 
     # An edit of each file, as a patch that git takes back and applies again.
-    edited = {name: value[:5] + b"new" + value[5:] for name, value in files.items()} | {"added": b"", "_new": b"n"}
+    edited = {name: value[:6] + b"new" + value[6:] for name, value in files.items()} | {"added": b"", "_new": b"n"}
     place.write("pay", edited)
     place.git("rm", "-rq", "pay/retired")
     patch = place.ctl("diff", *staging, code=1).stdout
@@ -256,7 +245,7 @@ def test_change_during_the_question(place, closing, count):
     place.put("/p/surplus", "1")
     place.write("p", {str(number): b"new" for number in range(count)})
     for key in ("1", "surplus"):
-        process = asking(place, closing, "p", "--prefix", "/p/", "--prune")
+        process = place.asking(closing, "import", "p", "--prefix", "/p/", "--prune")
         place.put("/p/" + key, "meanwhile")
         assert f'"/p/{key}": it has changed meanwhile'.encode() in process.communicate(b"y\n")[1]
         assert process.returncode == 1

@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shlex
-import subprocess
 import time
 import unicodedata
 
@@ -115,6 +114,42 @@ def test_no_advice_to_undo_a_repair(place, kind):
     assert f"--revision {place.revision()} ".encode() in place.ctl("history", *keys, *since).stderr
 
 
+@pytest.mark.long
+def test_advice_for_deletions(place):
+    """The undo of a broken new file is a repair. A stale checkout is none, although it resets a value."""
+    history = ["history", "--prefix", "/p/"]
+    place.write("p", {"app.json": b"{", "other": b"1"})
+    place.undo(place.ctl(*IMPORT))
+    assert b" undo " not in place.ctl(*history).stderr
+    place.write("p", {"app.json": b"1"})
+    place.ctl(*IMPORT)
+    place.put("/p/app.json", "2")
+    (place.directory / "p/other").unlink()
+    place.ctl(*IMPORT, "--prune")
+    assert f"--revision {place.revision()} ".encode() in place.ctl(*history).stderr
+
+
+@pytest.mark.long
+def test_dump_of_one_key(place):
+    for key in "ab":
+        place.put("/p/" + key, "1")
+    dump = place.ctl("get", "/p/a", "-w", "json").stdout
+    assert b'"/p/b"' in place.ctl("import", "-", "--prefix", "/p/", "--prune", "--yes", data=dump, code=1).stderr
+
+
+@pytest.mark.long
+def test_edit_during_the_question(place, closing):
+    for key in "ab":
+        place.put("/p/" + key, "1")
+    place.ctl(*EXPORT)
+    place.put("/p/b", "2")
+    place.write("p", {"a": b"mine"})
+    process = place.asking(closing, *EXPORT)
+    place.write("p", {"b": b"mine"})
+    assert b'"b"' in process.communicate(b"y\n")[1] and process.returncode == 1
+    assert place.files("p") == {"a": b"mine", "b": b"mine"}
+
+
 @pytest.mark.long_except("v3")
 @BOTH
 def test_export_asks_before_it_overwrites_an_edit(place):
@@ -220,30 +255,64 @@ def test_undo_that_would_fill_the_memory(start, closing, tmp_path):
     assert small.keys("/p/") == {}
 
 
+@pytest.mark.long
+def test_undo_of_deleted_keys_needs_little_memory(closing, tmp_path):
+    """The member still has their names."""
+    place = Place(limited(closing(harness.Member("small")), 128).start().wait_ready(), tmp_path)
+    keys = [{"key": f"/p/{number:06}".ljust(1000, "k"), "value": "1"} for number in range(28_000)]
+    place.ctl("import", "-", "--yes", data=json.dumps({"keys": keys}).encode())
+    place.ctl("del", "--prefix", "/p/")
+    assert b"28000 restored" in place.ctl("undo", "--prefix", "/p/", "--revision", place.revision(), "--yes").stdout
+    place.put("/other", "1")
+
+
 OVERSIZED = {
     "5 GiB": ("truncate -s 5G f; $ctl import f", 1, "too large"),
     "3 GiB": ("truncate -s 3G f; $ctl import f", 1, "too large"),
     "device": ("$ctl import /dev/zero", 1, "neither an export"),
     "endless text": ("yes | $ctl import - --yes", 1, "neither an export"),
     "endless JSON": ("(echo '{\"keys\":['; yes '{\"key\":\"a\",\"value\":\"1\"},') | $ctl diff -", 2, "too large"),
-    "many values": ("(echo '{\"keys\":['; yes 1, | head -c 99M; echo 1]}) > f; $ctl import f", 1, "too large"),
-    "many lines": ("(echo '\"keys\"'; yes | head -c 99M) > f; $ctl import f", 1, "neither an export"),
+    "many values": ("(echo '{\"keys\":['; yes 1, | head -c 90M; echo 1]}) > f; $ctl import f", 1, "too large"),
+    "many lines": ("(echo '\"keys\"'; yes | head -c 90M) > f; $ctl import f", 1, "neither an export"),
     "resumed import": ("truncate -s 3G f; $ctl import --resume f", 1, "too large"),
     "resumed undo": ("truncate -s 3G f; $ctl undo --resume f", 1, "too large"),
     "directory": ("mkdir p; truncate -s 60M $(seq -f p/%g 50); $ctl import p --prefix /p/", 1, "too large"),
     "value": ("$ctl put key < /dev/zero", 1, "too large"),
     "diff of line ends": ("mkdir p; yes '' | head -c 60M > p/f; $ctl diff p --prefix /p/ >&2", 1, "not shown"),
     "diff of many files": (
-        "mkdir p; for n in $(seq 9); do seq 900000 > p/$n; done; $ctl diff p --prefix /p/ | tail -1 >&2", 0, "+900000"),
+        "mkdir p; for n in $(seq 9); do seq 900000 > p/$n; done; $ctl diff p --prefix /p/ >&2", 1, "+900000"),
     "import of line ends": ("mkdir p; yes '' | head -c 60M > p/f; $ctl import p --prefix /p/", 1, "max-request-bytes"),
 }
+
+
+def capped(place, line, code):
+    """Runs a line with 1.5 GB of address space and 30 seconds of CPU time, and returns its messages."""
+    result = place.run(["sh", "-c", f"ulimit -v 1500000; ulimit -t 30; ctl='{' '.join(place.command())}'; {line}"], code)
+    return result.stderr.decode()
 
 
 @pytest.mark.long_except("device")
 @pytest.mark.parametrize("kind", OVERSIZED)
 def test_oversized_input(place, kind):
-    """The caps are 1.5 GB of address space, and 30 seconds of CPU time."""
     line, code, cause = OVERSIZED[kind]
-    result = subprocess.run(["sh", "-c", f"ulimit -v 1500000; ulimit -t 30; {line}"], cwd=place.directory,
-                            capture_output=True, input=b"", env=os.environ | {"ctl": " ".join(place.command())})
-    assert result.returncode == code and cause.encode() in result.stderr, result.stderr[-2000:]
+    assert cause in capped(place, line, code)
+
+
+@pytest.mark.long
+def test_largest_import_can_be_undone(place):
+    for letter in b"ab":
+        place.write("p", {str(number): bytes([letter]) * 100_000 for number in range(1000)})
+        printed = capped(place, "$ctl import p --prefix /p/ --v2 --yes", 0)
+    capped(place, f"$ctl {re.search(r'undo --resume [^ ]+', printed)[0]} --yes", 0)
+    assert place.member.value("/p/999") == "a" * 100_000
+
+
+@pytest.mark.long
+def test_oversized_keys_of_the_cluster(place):
+    place.write("p", {str(number): b"x" * 1_000_000 for number in range(400)})
+    place.ctl(*IMPORT)
+    place.write("small", {"a": b"1"})
+    for line, code in [("diff small --prefix /p/", 2), ("export --prefix /p/", 1)]:
+        assert "too large" in capped(place, "$ctl " + line, code)
+    place.ctl("del", "--prefix", "/p/")
+    assert "too large" in capped(place, f"$ctl undo --prefix /p/ --revision {place.revision()} --dry-run", 1)

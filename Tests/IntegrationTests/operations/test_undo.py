@@ -430,8 +430,9 @@ def test_history_of_a_prefix(either):
         client.put("true", "old")
         client.put("true", "new")
         follow(ctl(either, "history", "true", "--prefix").stderr)
+        client.put("true", "newer")
         follow(ctl(either, "history", "true", "--range-end", "u").stderr)
-        assert client.value("true") == b"new"
+        assert client.value("true") == b"old"
 
         # Revision 2 has created /p/a, and the state before it is not the newest one.
         assert '"/p/a" has changed' in undo(either, "/p/", "--revision", "1..2", "--dry-run").stdout

@@ -28,6 +28,16 @@ class Place:
         is_transfer = words[0] in ("export", "diff", "import")
         return self.run(self.command(*words, *(self.flags if is_transfer else [])), **more)
 
+    def asking(self, closing, *words):
+        """Starts a command, and returns when it waits for the answer."""
+        process = closing(subprocess.Popen(self.command(*words, *self.flags), cwd=self.directory, stdin=subprocess.PIPE,
+                                           stdout=subprocess.DEVNULL, stderr=subprocess.PIPE))
+        shown = b""
+        while not shown.endswith(b"[y/N] "):
+            assert (byte := os.read(process.stderr.fileno(), 1)), shown
+            shown += byte
+        return process
+
     def git(self, *words, **more):
         settings = ["user.name=test", "user.email=test@example.org", "core.autocrlf=false"]
         return self.run(["git", *(word for each in settings for word in ("-c", each)), *words], **more).stdout

@@ -158,8 +158,8 @@ extension CommandContext {
     /// Returns all events of some keys in a range of past revisions. It uses a watch, because a
     /// range request does not show deletions. Fails after `--command-timeout` without a response.
     ///
-    /// - Parameter keepsValue: whether the events of a key include its values. Omitting them saves
-    ///   memory.
+    /// - Parameter keepsValue: whether the events of a key include its values, or only their
+    ///   fingerprints, which saves memory.
     func events(
         of keys: KeyArguments, in revisions: ClosedRange<Int64>,
         keepsValue: @escaping @Sendable (Bytes) -> Bool
@@ -211,11 +211,12 @@ extension CommandContext {
             })
     }
 
-    /// Returns the pair without its value. The key is copied, because it would otherwise keep the
-    /// whole response in memory.
+    /// Returns the pair with the fingerprint of its value. The key is copied, because it would
+    /// otherwise keep the whole response in memory.
     private static func name(of pair: KeyValue) -> KeyValue {
         KeyValue(
             key: Bytes(pair.key.array), modRevision: pair.modRevision, version: pair.version,
+            value: pair.fingerprint,
             lease: pair.lease)
     }
 

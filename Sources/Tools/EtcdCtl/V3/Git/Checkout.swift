@@ -4,13 +4,19 @@ import EtcdProto
 import EtcdToolSupport
 import Glibc
 import RuntimeCore
+import RuntimePosix
 
 /// A directory in one work tree. Its submodules are checkouts of their own.
 struct Checkout {
-    /// What merges, patches and editors leave behind. Such a file is a key only if git tracks it.
-    private static let leftovers: [String] =
-        ["*.orig", "*.rej", "*.bak", "*.save", "*~HEAD"]
-        + ["BACKUP", "BASE", "LOCAL", "REMOTE"].map { "*_\($0)_[0-9]*" }
+    /// What editors and other tools append to the name of a file, in lower case.
+    private static let copyEndings: [String] = [
+        ".bak", ".old", ".save", ".swp", ".tmp", ".dpkg-dist", ".dpkg-old", ".rpmnew", ".rpmsave",
+        ":zone.identifier", "~head",
+    ]
+    /// What `git mergetool` puts into the name of a file, before a number.
+    private static let mergeTags: [Bytes] = ["_BACKUP_", "_BASE_", "_LOCAL_", "_REMOTE_"].map {
+        Bytes($0)
+    }
     /// The files by which git remembers an unfinished command.
     private static let unfinished: [(file: String, command: String)] = [
         ("rebase-merge", "rebase"), ("rebase-apply/applying", "am"), ("rebase-apply", "rebase"),
@@ -28,7 +34,8 @@ struct Checkout {
     /// Returns `nil` if git is missing, or if the directory is no part of a work tree.
     init?(_ git: Git) throws(ToolError) {
         self.git = git
-        guard let probe = git.probe, !probe.errors.text.lowercased().contains("not a git repo"),
+        // A `.git` file that leads nowhere has another message.
+        guard let probe = git.probe, !probe.errors.contains(Bytes(" a git repository (or any")),
             probe.exitCode != ShellCommand.notFound
         else { return nil }
         guard probe.hasSucceeded else { throw git.failure(probe) }
@@ -41,12 +48,13 @@ struct Checkout {
         {
             return nil
         }
-        let excluded: String = Self.leftovers.map { " -x \($0)" }.joined()
-        // A repository within this one has a final slash.
-        for path in try git.fields("ls-files -z --others --exclude-standard" + excluded) {
-            paths.insert(path.hasSuffix([KeyPath.slash]) ? path.prefix(path.count - 1) : path)
-        }
         let obstacles = entries.compactMap { add($0) }
+        // A repository within this one has a final slash.
+        let new = try git.fields("ls-files -z --others --exclude-standard").map {
+            $0.prefix($0.count - ($0.hasSuffix([KeyPath.slash]) ? 1 : 0))
+        }
+        paths.formUnion(new)
+        paths.subtract(new.filter(isLeftover))
         let home = lines[2].hasPrefix([KeyPath.slash]) ? lines[2] : place(of: lines[2])
         let title = "\(git.directory.shellText) is not a whole checkout"
         if let reason = state(of: home + [KeyPath.slash], hasTrackedFiles: !entries.isEmpty) {
@@ -57,6 +65,20 @@ struct Checkout {
     }
 
     private func place(of path: Bytes) -> Bytes { git.directory + [KeyPath.slash] + path }
+
+    /// Returns whether a merge, a patch or an editor has left this untracked file behind.
+    private func isLeftover(_ path: Bytes) -> Bool {
+        let end = path.dropFirst(max(0, path.count - 16)).text.lowercased()
+        return [".orig", ".rej", "nohup.out"].contains(where: end.hasSuffix)
+            || Self.copyEndings.contains {
+                end.hasSuffix($0) && paths.contains(path.prefix(max(0, path.count - $0.utf8.count)))
+            }
+            || Self.mergeTags.contains { tag in
+                guard let start = path.firstIndex(of: tag) else { return false }
+                let rest = path.dropFirst(start + tag.count).array.drop { 48...57 ~= $0 }
+                return paths.contains(path.prefix(start) + Bytes(Array(rest)))
+            }
+    }
 
     /// Adds an entry of the index, and returns what is wrong with its file.
     private mutating func add(_ entry: Bytes) -> Obstacle? {
@@ -71,8 +93,11 @@ struct Checkout {
         } else if !tag.equals("H") {
             if Git.exists(place(of: path)) { return nil }
             reason =
-                "git hides that it is missing. For a sparse checkout, run: "
-                + git.command("sparse-checkout disable")
+                tag.equals("h")
+                ? "git hides that it is missing. Run: "
+                    + git.command("checkout -- \(path.shellText)")
+                : "a sparse checkout has left it out. Run: "
+                    + git.command("sparse-checkout disable")
         } else if mode.equals("160000") {
             reason = flaw(ofSubmodule: path, commit: object)
         } else if mode.equals("120000"), Git.exists(place(of: path)) {
@@ -87,11 +112,13 @@ struct Checkout {
     }
 
     private func flaw(ofSubmodule path: Bytes, commit: Bytes) -> String? {
-        let update = git.command("submodule update --init --recursive")
+        let update = git.command("submodule update --init --recursive --checkout")
         guard Git.exists(place(of: path) + Bytes("/.git")) else {
             return "the submodule is not checked out. Run: \(update)"
         }
-        if git.run("rev-parse HEAD", in: place(of: path)).bytes.hasPrefix(commit) { return nil }
+        // If git fails there, the submodule's own checkout tells why.
+        let head = Git(place(of: path)).run("rev-parse HEAD")
+        if !head.hasSucceeded || head.bytes.hasPrefix(commit) { return nil }
         return "the submodule has another commit than git records. Run: \(update), or keep that "
             + "commit: \(git.command("add -- \(path.shellText)"))"
     }
@@ -99,12 +126,13 @@ struct Checkout {
     /// Returns which command of git has not finished, according to the directory of git's files.
     private func state(of home: Bytes, hasTrackedFiles: Bool) -> String? {
         if !Git.exists(home + Bytes("index")), git.run("rev-parse -q --verify HEAD").hasSucceeded {
-            return "the checkout of its clone has never finished. Run: "
+            return "the checkout of its clone has never finished. Save your edits, which this "
+                + "overwrites, and run: "
                 + git.command("checkout --force HEAD")
         }
         guard hasTrackedFiles else { return nil }
         if let command = Self.unfinished.first(where: { Git.exists(home + Bytes($0.file)) })?
-            .command
+            .command, !isSettled(home)
         {
             return "`git \(command)` has not finished. Finish it, or discard it with: "
                 + git.command("\(command) --abort")
@@ -118,11 +146,20 @@ struct Checkout {
             + "delete that file and repeat the command of git."
     }
 
+    /// Returns whether the rest of a command will not change these files, as in its last hook.
+    private func isSettled(_ home: Bytes) -> Bool {
+        let steps = try? PosixFileSystem().info(home.text + "rebase-merge/git-rebase-todo")
+        return steps?.size ?? 0 == 0 && !Git.exists(home + Bytes("rebase-apply"))
+            && git.run("diff --cached --quiet -- .").hasSucceeded
+    }
+
     // MARK: Questions about some paths
 
     /// Returns the paths that git would ignore if they had files.
     func ignored(among paths: [Bytes]) throws(ToolError) -> [Bytes] {
-        try git.fields("check-ignore -z --stdin", paths: paths).map { $0.dropFirst(2) }
+        // With the index, git would search it for each path.
+        try git.fields("check-ignore -z --stdin --no-index", paths: paths).map { $0.dropFirst(2) }
+            .filter { !self.paths.contains($0) }
     }
 
     /// Returns the files whose content git has.
@@ -156,8 +193,8 @@ struct Checkout {
                 isConverted(value, replacing: old, at: path, unmodified.contains(path))
             {
                 let reason =
-                    "git converts the line endings or other bytes of its file. Put `* -text` into "
-                    + ".gitattributes, and clone or export again"
+                    "git converts the line endings or other bytes of its file. Commit a "
+                    + ".gitattributes with `* -text -ident -working-tree-encoding`, and clone again"
                 doubts.append(Obstacle(name: path, reason: reason))
             }
         }
@@ -174,7 +211,7 @@ struct Checkout {
     private func lack(of filter: Bytes?, in value: Bytes, at path: Bytes) -> String? {
         if value.count < 1_024, value.hasPrefix(Bytes("version https://git-lfs.")) {
             return "it is a pointer of Git LFS. Install git-lfs, and run: "
-                + "\(git.command("lfs install --local")) && \(git.command("lfs pull"))"
+                + "\(git.command("lfs install --local")) && \(git.command("lfs pull --exclude="))"
         }
         guard let filter, !filter.equals("lfs"), stores(value, at: path) else { return nil }
         let isSetUp = [".clean", ".smudge", ".process"].contains {
@@ -185,8 +222,9 @@ struct Checkout {
         {
             return nil
         }
-        return "the filter \(filter.shellText) of .gitattributes has not run. Set it up, delete "
-            + "the file, and run: \(git.command("checkout -- \(path.shellText)"))"
+        return "the filter \(filter.shellText) of .gitattributes has not run. Set it up (with "
+            + "`smudge = cat` if it has nothing to do), delete the file, and run: "
+            + "\(git.command("checkout -- \(path.shellText)"))"
     }
 
     /// Returns whether git is the cause of a difference between a file and its key.
@@ -198,12 +236,16 @@ struct Checkout {
         guard objects[path] != nil, withCRLF.count == 1, !stores(withCRLF[0], at: path) else {
             return false
         }
+        // The setting that has converted the file may have been changed since.
+        if stores(Bytes(value.array.filter { $0 != 13 }), at: path), value == withCRLF[0] {
+            return true
+        }
         let name = git.run("hash-object --stdin --path", [path], input: withCRLF[0]).output
         return !name.hasPrefix(git.objectName(of: withCRLF[0]))
     }
 
     private static func hasConflict(_ value: Bytes) -> Bool {
-        (value.hasPrefix(Bytes("<<<<<<< ")) || value.contains(Bytes("\n<<<<<<< ")))
-            && value.contains(Bytes("\n>>>>>>> "))
+        (value.hasPrefix(Bytes("<<<<<<<")) || value.contains(Bytes("\n<<<<<<<")))
+            && value.contains(Bytes("\n======="))
     }
 }

@@ -2,6 +2,7 @@
 
 import Crypto
 import EtcdToolSupport
+import Glibc
 import RuntimeCore
 import RuntimePosix
 
@@ -15,8 +16,9 @@ struct Git {
     let directory: Bytes
     /// The path of the directory within its repository, with a final slash. It is empty at the top.
     var folder = Bytes.empty
+    private var options: [Bytes] = []
     private(set) var usesSHA256 = false
-    /// The answer of `rev-parse`; `nil` if no directory on the way to the root has a `.git`.
+    /// The answer of `rev-parse`; `nil` if there is no sign of a repository.
     private(set) var probe: ShellCommand?
 
     /// Stands for a place outside of git.
@@ -26,7 +28,17 @@ struct Git {
         self.directory = directory
         let files = PosixFileSystem()
         let path = Bytes((files.resolved(directory.text) ?? "") + "/")
-        let tops = KeyPath.parents(of: [path]).filter { Self.exists($0 + Bytes("/.git")) }
+        var tops = KeyPath.parents(of: [path]).filter { Self.exists($0 + Bytes("/.git")) }
+        // The work tree of a bare repository has no `.git`.
+        let named = ["GIT_DIR", "GIT_WORK_TREE"].compactMap { (name: String) -> Bytes? in
+            getenv(name).flatMap { files.resolved(String(cString: $0)) }.map { Bytes($0) }
+        }
+        if named.count == 2, path.hasPrefix(named[1] + [KeyPath.slash]),
+            tops.allSatisfy({ $0 < named[1] })
+        {
+            options = [Bytes("--git-dir"), named[0], Bytes("--work-tree"), named[1]]
+            tops = [named[1]]
+        }
         guard let top = tops.max() else { return }
         folder = path.dropFirst(top.count + 1)
         // An old git prints a flag that it does not know, and has only SHA-1.
@@ -37,10 +49,8 @@ struct Git {
     static func exists(_ path: Bytes) -> Bool { (try? PosixFileSystem().info(path.text)) != nil }
 
     /// Runs git with `words`, which blanks separate, and then with `arguments`.
-    func run(
-        _ words: String, _ arguments: [Bytes] = [], input: Bytes = .empty, in other: Bytes? = nil
-    ) -> ShellCommand {
-        let all = [other ?? directory] + words.split(separator: " ").map { Bytes($0) } + arguments
+    func run(_ words: String, _ arguments: [Bytes] = [], input: Bytes = .empty) -> ShellCommand {
+        let all = [directory] + options + words.split(separator: " ").map { Bytes($0) } + arguments
         return ShellCommand(line: Self.line, arguments: all, input: input)
     }
 
@@ -67,7 +77,9 @@ struct Git {
     }
 
     /// Returns a command for the user.
-    func command(_ words: String) -> String { "git -C \(directory.shellText) \(words)" }
+    func command(_ words: String) -> String {
+        "git -C \(([directory] + options).map(\.shellText).joined(separator: " ")) \(words)"
+    }
 
     /// Returns the name of the object that has these bytes, in hexadecimal.
     func objectName(of value: Bytes) -> String {

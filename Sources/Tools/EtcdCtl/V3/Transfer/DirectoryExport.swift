@@ -24,9 +24,13 @@ struct DirectoryExport {
     let history: History
 
     /// Writes the keys that can be files. Returns their number, and a summary of all else.
-    func write(_ keys: KeySet, to name: String) async throws(ToolError) -> (
-        count: Int, text: String
-    ) {
+    ///
+    /// - Parameter approved: the edited files that may be overwritten.
+    func write(_ keys: KeySet, to name: String, approved: Set<Bytes> = []) async throws(ToolError)
+        -> (
+            count: Int, text: String
+        )
+    {
         let (pairs, skipped) = try select(keys)
         let paths = pairs.map { $0.key.dropFirst(prefix.count) }
         do throws(FileError) {
@@ -36,13 +40,23 @@ struct DirectoryExport {
         }
         let directory = try KeyDirectory(name)
         let before = try directory.list()
-        func lacksKey(_ path: Bytes) -> Bool { keys.pairs[prefix + path]?.lease != 0 }
-        var stale = before.files.filter(lacksKey)
+        if let gap = directory.gap { throw gap }
         let existing = Set(before.files + before.ignored)
+        let stale = surplus(in: before, of: directory, beside: Set(paths))
         let changed = try compare(pairs, with: existing, in: directory)
         let replaced = changed.map { $0.key.dropFirst(prefix.count) }.filter(existing.contains)
-        try await account(for: stale, and: replaced, in: directory)
-        stale += before.ignored.filter { lacksKey($0) && isMarked($0, in: directory) }
+        let edited = try await edits(among: replaced, beside: stale, in: directory)
+        if !approved.isSuperset(of: edited) {
+            let reason = "neither the cluster nor git is known to have its content"
+            let list = edited.map { Obstacle(name: $0, reason: reason) }
+            ToolOutput.writeError(
+                ToolError("These files of \(name) may have been edited", list, ending: "").message)
+            if asks {
+                try ToolInput.confirm("Overwrite them with their keys?")
+                // The answer may have taken long.
+                return try await write(keys, to: name, approved: Set(edited))
+            }
+        }
         if !before.unfinished.isEmpty || !changed.isEmpty || !stale.isEmpty {
             if !before.unfinished.contains(KeyPath.unfinished) {
                 try directory.at(KeyPath.unfinished) { parent, name throws(FileError) in
@@ -128,14 +142,29 @@ struct DirectoryExport {
         return (found ^ mark(prefix + path, value)) << (isOfAnyKey ? 32 : 0) == 0
     }
 
-    /// Throws unless each stale file is a copy of a former key. Asks if another one may be an edit.
-    private func account(for stale: [Bytes], and replaced: [Bytes], in directory: KeyDirectory)
-        async throws(ToolError)
+    /// Returns the files without a key. One that git ignores counts only if an export has written
+    /// it, or if it is in the way.
+    private func surplus(
+        in listing: KeyDirectory.Listing, of directory: KeyDirectory, beside paths: Set<Bytes>
+    ) -> [Bytes] {
+        let parents: Set<Bytes> = listing.ignored.isEmpty ? [] : KeyPath.parents(of: paths)
+        let ignored = listing.ignored.filter {
+            parents.contains($0) || !paths.isDisjoint(with: KeyPath.parents(of: [$0]))
+                || isMarked($0, in: directory)
+        }
+        return (listing.files + ignored).filter { !paths.contains($0) }
+    }
+
+    /// Returns the replaced files that may be edits.
+    ///
+    /// - Throws: unless each stale file is a copy of a former key.
+    private func edits(among replaced: [Bytes], beside stale: [Bytes], in directory: KeyDirectory)
+        async throws(ToolError) -> [Bytes]
     {
         var foreign = stale.filter { !isMarked($0, in: directory) }
         var edited = replaced.filter { !isMarked($0, isOfAnyKey: true, in: directory) }
         edited = Array(Set(edited).subtracting(try directory.unmodified(among: edited)))
-        if foreign.isEmpty, edited.isEmpty { return }
+        if foreign.isEmpty, edited.isEmpty { return [] }
         let past = await history(Set((foreign + edited).map { prefix + $0 }))
         func isCopy(_ path: Bytes) -> Bool {
             (try? directory.read(path)).flatMap { past[prefix + path]?.contains($0) } == true
@@ -150,14 +179,7 @@ struct DirectoryExport {
                 ending: "Nothing was changed. An import would make keys of them. If the prefix and "
                     + "the directory are right, import, move or delete these files first.")
         }
-        if edited.isEmpty { return }
-        let reason = "neither the cluster nor git is known to have its content"
-        ToolOutput.writeError(
-            ToolError(
-                "These files of \(directory.name) may have been edited",
-                edited.map { Obstacle(name: $0, reason: reason) }, ending: ""
-            ).message)
-        if asks { try ToolInput.confirm("Overwrite them with their keys?") }
+        return edited
     }
 
     /// Returns the keys whose files are missing or differ, and marks the other files.
@@ -224,9 +246,10 @@ struct DirectoryExport {
         let listing = try directory.list()
         let ignored = listing.ignored.isEmpty ? [] : Set(listing.ignored).intersection(paths)
         if let first = ignored.min() {
-            OutputText.line(
-                "git ignores the files of \(ignored.count) keys, such as \(quoted: first). To import them, use `git add --force`."
-            ).printAsNote()
+            var text: OutputText =
+                "An import will skip the files of \(ignored.count) keys, such as "
+            text.add(line: "\(quoted: first), until you track them with `git add --force`.")
+            text.printAsNote()
         }
         let found = (listing.files + ignored).radixSorted()
         if found == paths { return }

@@ -17,12 +17,12 @@ extension Comparison {
                 if let scope = source.apparentScope, !change.key.hasPrefix(scope) {
                     let reason =
                         "it would be deleted, but the file may be a dump of only "
-                        + "\(scope.shellText). If so, give that as --prefix"
+                        + "\(scope.shellText). If so, narrow --prefix, or omit --prune"
                     doubts.append(Obstacle(name: change.key, reason: reason))
                 }
                 continue
             }
-            if let old = change.present?.value,
+            if let old = change.present?.value, new.count <= keys.settings.requestBytesMax,
                 let flaw = ValueSyntax.flaw(of: new, as: change.key),
                 ValueSyntax.flaw(of: old, as: change.key) == nil
             {

@@ -134,7 +134,7 @@ struct Importation {
             else { continue }
             file.keys.pairs[key] = KeyValue(key: key)
         }
-        do {
+        do throws(ToolError) {
             let cluster = try await keys.clusterID()
             file.attempt = KeyFile.Attempt(
                 cluster: cluster, history: await keys.v3?.lineageID() ?? .unknown,
@@ -145,8 +145,7 @@ struct Importation {
         } catch {
             let text =
                 "cannot save the changes for --resume and for an undo: "
-                + "\((error as? ToolError)?.message ?? "\(error)"). "
-                + "Set TMPDIR to a writable directory."
+                + "\(error.message). Import fewer keys, or set TMPDIR to a writable directory."
             if isNeeded { throw ToolError("\(text) Nothing was changed.") }
             ToolOutput.writeError("Warning: \(text)\n")
             return nil
@@ -171,7 +170,7 @@ struct Importation {
             command +=
                 sealed == nil
                 ? "\nThat file has the old and new values. Delete it when you no longer need it."
-                : "\nOnly this line opens that file. An import deletes it after \(SavedFile.days) days."
+                : "\nOnly this line opens that file, which is kept for \(SavedFile.days) days."
         }
         ToolOutput.writeError("To take this import back:\n  \(command)\n")
     }

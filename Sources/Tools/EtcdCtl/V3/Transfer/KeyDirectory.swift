@@ -26,9 +26,13 @@ final class KeyDirectory {
     private let root: PosixDirectory
     /// The work trees of the last listing, by the starts of their paths.
     private var checkouts: [Bytes: Checkout] = [:]
-    private var ignored: Set<Bytes> = []
-    /// Why the last listing may lack files.
-    private var gap: ToolError?
+    /// The ignored paths of the last listing, in lower case, because git may ignore the case.
+    private var ignored: Set<String> = []
+    /// Why git could not be asked for the last listing.
+    private var failure: ToolError?
+
+    /// Why the last listing lacks files of a checkout.
+    var gap: ToolError? { checkouts.sorted { $0.key < $1.key }.compactMap(\.value.gap).first }
     /// The directories on the way to the last file.
     private var opened: [(name: Bytes, directory: PosixDirectory)] = []
 
@@ -47,7 +51,7 @@ final class KeyDirectory {
         var listing = Listing()
         var obstacles: [Obstacle] = []
         checkouts = [:]
-        gap = nil
+        failure = nil
         // Each directory, with the start of the paths of its checkout.
         var open: [(start: Bytes, top: Bytes)] = [(.empty, .empty)]
         enter(git, at: .empty)
@@ -90,19 +94,18 @@ final class KeyDirectory {
         }
         listing.files = listing.files.radixSorted()
         listing.directories = listing.directories.radixSorted()
-        ignored = Set(listing.ignored)
+        ignored = Set(listing.ignored.map { $0.text.lowercased() })
         return listing
     }
 
     private func enter(_ git: Git, at start: Bytes) {
-        do throws(ToolError) { checkouts[start] = try Checkout(git) } catch { gap = gap ?? error }
-        gap = gap ?? checkouts[start]?.gap
+        do throws(ToolError) { checkouts[start] = try Checkout(git) } catch { failure = error }
     }
 
     /// Returns the content of all files, each with `prefix` before its path.
     func keys(below prefix: Bytes) throws(ToolError) -> KeySet {
         let listing = try list()
-        if let gap { throw gap }
+        if let error = failure ?? gap { throw error }
         let files = PosixFileSystem()
         let above = KeyPath.parents(of: [Bytes(files.resolved(name) ?? "")])
             .map { "\($0.text)/\(KeyPath.unfinished.text)" }.filter { (try? files.info($0)) != nil }
@@ -117,26 +120,28 @@ final class KeyDirectory {
                     "git ignores all files of \(name), such as \(first.shellText). Add those that "
                         + "are keys with `git add --force`, or copy them out of the work tree.")
             }
-            OutputText.line(
-                "Leftovers and files that git ignores are not keys: \(ignored.count), such as \(quoted: first)"
-            ).printAsNote()
-        } else if git.probe?.exitCode == ShellCommand.notFound {
-            ToolOutput.writeError("git is not installed, so the checkout is taken as it is.\n")
+            let text = "Leftovers and files that git ignores are not keys"
+            OutputText.line("\(text): \(listing.ignored.count), such as \(quoted: first)")
+                .printAsNote()
+        } else if checkouts.isEmpty, let code = git.probe?.exitCode, code != 0 {
+            let cause: String =
+                code == ShellCommand.notFound ? "is not installed" : "finds no repository"
+            ToolOutput.writeError("git \(cause), so .gitignore and submodules are not checked.\n")
         }
         let progress = ProgressLine("reading \(name)", of: listing.files.count, unit: "files")
         defer { progress.finish() }
         var keys = KeySet()
         keys.pairs.reserveCapacity(listing.files.count)
+        let limit = InputLimit.source
         var bytes = 0
         for path in listing.files {
-            guard let value = try read(path, bytesMax: min(Self.valueBytesMax, InputLimit.bytesMax))
+            guard let value = try read(path, bytesMax: min(Self.valueBytesMax, limit.bytesMax))
             else {
-                let reason = "the limit for a file is 64 MiB, or a fifth of the memory"
+                let reason = "the limit for a file is 64 MiB, or a sixth of the memory"
                 throw ToolError("\(name) is too large", [Obstacle(name: path, reason: reason)])
             }
             bytes += value.count
-            guard bytes <= InputLimit.bytesMax, listing.files.count <= InputLimit.keysMax(in: bytes)
-            else { throw InputLimit.error(name) }
+            guard listing.files.count <= limit.keysMax(in: bytes) else { throw limit.error(name) }
             let key = prefix + path
             keys.pairs[key] = KeyValue(key: key, value: value)
             progress.advance(to: keys.pairs.count, of: listing.files.count)
@@ -165,7 +170,12 @@ final class KeyDirectory {
     func ignored(among paths: [Bytes]) throws(ToolError) -> Set<Bytes> {
         // git takes no path that leads through a link.
         let known = Set(
-            paths.filter { !ignored.isDisjoint(with: KeyPath.parents(of: [$0]).union([$0])) })
+            paths.filter { path in
+                !ignored.isEmpty
+                    && KeyPath.parents(of: [path]).union([path]).contains {
+                        ignored.contains($0.text.lowercased())
+                    }
+            })
         return known.union(
             try ask(about: paths.filter { !known.contains($0) }) {
                 checkout, start, paths throws(ToolError) in

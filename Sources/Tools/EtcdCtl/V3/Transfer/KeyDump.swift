@@ -78,6 +78,7 @@ enum KeyDump {
                 "has no values, as after --keys-only. If all values are really empty, use `export`")
         }
         var file = KeyFile(keys: KeySet())
+        file.isV3Response = true
         file.isExcerpt = count > entries.count
         for (place, entry) in entries.enumerated() {
             guard let key = bytes(entry["key"]), !key.isEmpty,
@@ -138,7 +139,8 @@ enum KeyDump {
                 "lacks the real bytes of \(unreadable.count) keys, such as \(key.shellText): "
                     + V2UndoKeys.notUTF8)
         }
-        (file.isV2Listing, file.lacksHidden) = (true, true)
+        file.isV2Listing = true
+        file.lacksHidden = true
         file.selection = V2Transfer.selection(root.key)
         return file
     }

@@ -40,6 +40,8 @@ struct KeyFile: Sendable {
     var selection: KeyArguments?
     /// Whether the file is a response of the v2 API.
     var isV2Listing = false
+    /// Whether the file is a response of the v3 API.
+    var isV3Response = false
     /// Whether the server has left out the names that begin with `_`.
     var lacksHidden = false
 
@@ -121,16 +123,16 @@ struct KeyFile: Sendable {
     /// Parses the content of a file, which may also be a `KeyDump`.
     ///
     /// - Parameter name: the name of the file, for error messages.
-    init(_ content: [UInt8], name: String) throws(ToolError) {
+    init(_ content: [UInt8], name: String, within limit: InputLimit = .source) throws(ToolError) {
         func invalid(_ reason: String) -> ToolError { Self.invalid(name, reason) }
         var text = Bytes(content).withoutByteOrderMark
         guard text.isUTF8 else { throw invalid("it is not in UTF-8") }
         text = Self.export(amid: text) ?? text
         // A key has at least six tokens, and a token at least one byte.
-        if case let tokensMax = 6 * InputLimit.keysMax(in: text.count), text.count > tokensMax {
+        if case let tokensMax = 6 * limit.keysMax(in: text.count), text.count > tokensMax {
             var (reader, count) = (JSONReader(text), 0)
             while count <= tokensMax, (try? reader.next()) != nil { count += 1 }
-            if count > tokensMax { throw InputLimit.error(name) }
+            if count > tokensMax { throw limit.error(name) }
         }
         let json: JSONValue
         do throws(JSONError) { json = try JSONValue.parse(text) } catch {

@@ -23,7 +23,7 @@ struct KeySource {
     private(set) var keys: KeySet
     /// The keys that a file has selected. It tells nothing about others.
     let selection: KeyArguments?
-    /// The directory that has all keys of a file which does not tell its selection.
+    /// The common start of the keys of a file which does not tell its selection.
     let apparentScope: Bytes?
     /// Whether the source never shows names that begin with `_`.
     let lacksHidden: Bool
@@ -55,8 +55,15 @@ struct KeySource {
                 V2Transfer.skipped(directory, "the v3 API has no directories").printAsNote()
             }
         }
+        let names = keys.pairs.keys
         apparentScope =
-            isDirectory || selection != nil ? nil : KeyPath.commonDirectory(of: keys.pairs.keys)
+            if isDirectory || selection != nil {
+                nil
+            } else if source.isV3Response, names.count == 1 {
+                names.first
+            } else {
+                KeyPath.commonDirectory(of: names)
+            }
         if let prefix { keys = try Self.select(keys, below: prefix, of: name) }
     }
 

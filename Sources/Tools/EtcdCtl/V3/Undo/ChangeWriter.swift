@@ -54,7 +54,9 @@ struct ChangeWriter {
                     + "\(room.unknown.joined(separator: ", ")) could not be read.\n")
         }
         var space = Space()
-        let memory = Room.memory(for: changes, isV2: keys is V2UndoKeys)
+        let isFromHistory =
+            !isImport && !["from-backup", "resume"].contains(where: invocation.isGiven)
+        let memory = Room.memory(for: changes, isV2: keys is V2UndoKeys, hasNames: isFromHistory)
         if memory > 0, let member = room.decisive, member.freeMemory < 1 << 50 {
             space.free = Int(min(1e15, Double(needed) / Double(memory) * Double(member.freeMemory)))
             if memory > member.freeMemory {
@@ -88,8 +90,8 @@ struct ChangeWriter {
         let advice =
             (saved.map { "The \(kept) are safe in \($0). " } ?? "")
             + (space.isOfMemory ? "Give the members more memory" : "Raise --quota-backend-bytes")
-        // The history takes little memory, so its loss would hardly help.
-        guard !space.isOfMemory, let context = keys.v3,
+        // Deleted v3 keys take memory until a compaction. Other history takes little.
+        guard !space.isOfMemory || !isImport && keys is V3UndoKeys, let context = keys.v3,
             case let commands = await Room(keys).remedies,
             !commands.isEmpty
         else {

@@ -9,7 +9,7 @@ import NIOCore
 import RuntimeCore
 
 enum HistoryCommand {
-    /// After so many repairs, the search for a mistake ends, because each needs the history again.
+    /// After so many repairs, the search for a mistake ends, because each needs some reads.
     private static let repairsMax = 6
 
     static let command = ToolCommand(
@@ -59,7 +59,7 @@ enum HistoryCommand {
             // For a single key, suggests only the last change, because `undo` skips a key that has
             // changed since.
             if let loss = try? await largestLoss(
-                in: history.events, of: keys, times: times, mayNarrow: invocation.isOn("prefix"),
+                in: history.events, times: times, mayNarrow: invocation.isOn("prefix"),
                 context),
                 isSummary || loss.revisions.upperBound == revisions.last
             {
@@ -159,7 +159,7 @@ enum HistoryCommand {
 
     /// Returns the most likely mistake among the events that an undo can revert.
     private static func largestLoss(
-        in events: [Event], of range: KeyArguments, times: [Int64: RevisionTime], mayNarrow: Bool,
+        in events: [Event], times: [Int64: RevisionTime], mayNarrow: Bool,
         _ context: CommandContext
     ) async throws(GRPCStatus) -> Loss? {
         guard let key = events.first?.kv?.key else { return nil }
@@ -186,7 +186,7 @@ enum HistoryCommand {
                     except: repairs)
             }
             guard let loss,
-                try await context.isRepair(loss, among: undoable, of: range, oldest: oldest)
+                try await context.isRepair(loss, among: undoable, oldest: oldest)
             else { return loss }
             // A large undo has many bursts, so the search then skips to the later changes.
             repairs.append(repairs.count < 2 ? loss.revisions : 0...loss.revisions.upperBound)

@@ -102,12 +102,13 @@ struct Restoration {
             cluster: try await keys.clusterID(), history: await keys.v3?.lineageID() ?? .unknown,
             range: range, isV2: isV2, keepsNew: keepsNew,
             start: start ?? UndoPlan.Start(revision: present.revision, found: permanent))
-        do throws(FileError) {
+        do throws(ToolError) {
             return try SavedFile.save(KeyFile(keys: wanted, attempt: attempt), for: attempt.cluster)
         } catch {
             throw ToolError(
                 "cannot save the old keys to a file, so a compaction could interrupt the undo: "
-                    + "\(error). Nothing was changed; set TMPDIR to a directory with free space.")
+                    + "\(error.message). Nothing was changed; select fewer keys, or set TMPDIR to a "
+                    + "directory with free space.")
         }
     }
 }

@@ -88,13 +88,16 @@ struct Room: Sendable {
     ///
     /// A member holds v2 keys with their values, which it counts as JSON. Of v3 keys, it holds the
     /// names without their common start, and the revisions, which only a compaction frees.
-    static func memory(for changes: some Collection<UndoChange>, isV2: Bool) -> Int {
+    ///
+    /// - Parameter hasNames: whether the history has the keys that the changes create.
+    static func memory(for changes: some Collection<UndoChange>, isV2: Bool, hasNames: Bool) -> Int
+    {
         if changes.allSatisfy({ $0.value == nil }) { return 0 }
         let shared = KeyPath.commonDirectory(of: changes.map(\.key)).count
         return changes.reduce(0) { sum, change in
             guard isV2 else {
-                return sum
-                    + (change.present == nil ? 100 + (change.key.count - shared) * 3 / 2 : 64)
+                let isNew = change.present == nil && !hasNames
+                return sum + (isNew ? 100 + (change.key.count - shared) * 3 / 2 : 64)
             }
             let sizes = [change.value, change.present?.value].map { value in
                 value.map { 256 + 2 * change.key.escapedCount + $0.escapedCount } ?? 0

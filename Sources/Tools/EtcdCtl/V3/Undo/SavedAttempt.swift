@@ -11,7 +11,7 @@ import RuntimePosix
 extension KeyFile {
     /// Reads the file that `--resume` names.
     static func attempt(at path: String) throws(ToolError) -> (KeyFile, Attempt) {
-        let file = try KeyFile(try SavedFile.read(path), name: path)
+        let file = try KeyFile(try SavedFile.read(path), name: path, within: .copy)
         guard let attempt = file.attempt else {
             throw .arguments(
                 "no undo or import has saved \(path); omit --resume to import an export")
@@ -28,6 +28,8 @@ enum SavedFile {
     /// For how long an encrypted file is kept.
     static let days = 7
     private static let ending = ".sealed"
+    /// The plaintext is encrypted in parts of this size, to which a nonce and a tag are added.
+    private static let partBytes = 1 << 20
 
     /// The directory of the saved files: `TMPDIR`, or else `/var/tmp`, which survives a reboot.
     private static var folder: String {
@@ -36,25 +38,30 @@ enum SavedFile {
     }
 
     /// Writes keys durably to a new file that only this user can read, and returns its path.
-    static func save(_ file: KeyFile, for cluster: String) throws(FileError) -> String {
+    static func save(_ file: KeyFile, for cluster: String) throws(ToolError) -> String {
         // The name is random, so that an attacker cannot put a symbolic link there first.
         let command: String = file.attempt?.replaced == nil ? "undo" : "import"
         let number = String(SystemEntropy.seed() | 1 << 63, radix: 16)
         let progress = ProgressLine("saving the keys for --resume")
         defer { progress.finish() }
         let path = "\(folder)/etcd-\(command)-\(cluster)-\(number).json"
-        try write(file.bytes, to: path)
+        let content = file.bytes
+        // It must be possible to read the file again, also once it is encrypted.
+        guard content.count + content.count / 1_000 <= InputLimit.copy.bytesMax else {
+            throw InputLimit.copy.error("the file")
+        }
+        try write(content, to: path)
         return path
     }
 
     /// Replaces a file atomically by one that only this user can read.
-    static func write(_ content: [UInt8], to path: String) throws(FileError) {
+    static func write(_ content: [UInt8], to path: String) throws(ToolError) {
         do throws(FileError) {
             try PosixFileSystem().replaceAtomically(
                 path, temporary: "\(path).part", with: content, permissions: 0o600)
         } catch {
             remove("\(path).part")
-            throw error
+            throw ToolError(error)
         }
     }
 
@@ -63,8 +70,9 @@ enum SavedFile {
         if parts(of: name).key != nil { return name }
         let secret = RandomText.make()
         guard let content = try? PosixFileSystem().contents(of: name),
-            let box = try? ChaChaPoly.seal(content, using: key(secret)),
-            (try? write(Array(box.combined), to: name + ending)) != nil
+            let sealed = try? map(
+                content, by: partBytes, { try ChaChaPoly.seal($0, using: key(secret)).combined }),
+            (try? write(sealed, to: name + ending)) != nil
         else { return nil }
         remove(name)
         return "\(name)\(ending):\(secret)"
@@ -78,16 +86,29 @@ enum SavedFile {
                     + "does not exist, or belongs to another user. A successful undo deletes its "
                     + "file.")
         }
-        let content = try ToolInput.all(of: path)
+        let content = try ToolInput.all(of: path, within: .copy)
         guard path.hasSuffix(ending) else { return content }
-        guard let key, let box = try? ChaChaPoly.SealedBox(combined: content),
-            let opened = try? ChaChaPoly.open(box, using: key)
+        guard let key,
+            let opened = try? map(
+                content, by: partBytes + 28,
+                { try ChaChaPoly.open(ChaChaPoly.SealedBox(combined: $0), using: key) })
         else {
             throw .arguments(
                 "\(path) is encrypted. Give the whole name that the import printed, with the key "
                     + "after its colon.")
         }
-        return Array(opened)
+        return opened
+    }
+
+    private static func map(
+        _ text: [UInt8], by step: Int, _ change: (ArraySlice<UInt8>) throws -> some Sequence<UInt8>
+    ) throws -> [UInt8] {
+        var result: [UInt8] = []
+        result.reserveCapacity(text.count + text.count / 1_000)
+        for start in stride(from: 0, to: text.count, by: step) {
+            result += try change(text[start...].prefix(step))
+        }
+        return result
     }
 
     static func remove(_ name: String) { try? PosixFileSystem().remove(parts(of: name).path) }

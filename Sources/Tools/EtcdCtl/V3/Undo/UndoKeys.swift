@@ -45,7 +45,8 @@ protocol UndoKeys: Sendable {
 
 /// Access to a range of v3 keys. It writes them in transactions that check for concurrent changes.
 final class V3UndoKeys: UndoKeys {
-    private static let pageLimit: Int64 = 1_000
+    /// The most keys of a page, and the size that it has if its keys resemble the last ones.
+    private static let pageMax = (keys: 1_000, bytes: 16 << 20)
     /// The maximum size of one transaction: a third of the default limit of a request.
     static let batchBytes = 512 << 10
     /// The maximum number of keys in one transaction: the default of `--max-txn-ops`.
@@ -192,15 +193,24 @@ final class V3UndoKeys: UndoKeys {
     private func read(_ range: RangeRequest, at revision: Int64) async throws(GRPCStatus) -> KeySet
     {
         var request = range
-        request.limit = Self.pageLimit
+        request.limit = Int64(Self.batchCount)
         request.revision = revision
         let progress = ProgressLine("reading", unit: "keys")
         defer { progress.finish() }
         var pairs: [Bytes: KeyValue] = [:]
+        var bytes = 0
         while true {
             let page = try await send(request)
             if request.revision == 0 { request.revision = page.header?.revision ?? 0 }
             progress.advance(to: pairs.count, of: pairs.count + Int(page.count))
+            let size = page.kvs.reduce(1) { $0 + $1.key.count + $1.value.count }
+            bytes += size
+            guard pairs.count + Int(page.count) <= InputLimit.copy.keysMax(in: bytes) else {
+                let error = InputLimit.copy.error("the selection of keys in the cluster")
+                throw GRPCStatus(.aborted, error.message)
+            }
+            request.limit = Int64(
+                min(Self.pageMax.keys, 1 + Self.pageMax.bytes * page.kvs.count / size))
             pairs.reserveCapacity(pairs.count + Int(page.count))
             for pair in page.kvs { pairs[pair.key] = pair }
             guard page.more, let last = page.kvs.last else {

@@ -57,9 +57,7 @@ package enum V2SnapshotKeys {
             return false
         }
         try await V2Transfer.export(Bytes("/"), settings) { file, notes throws(ToolError) in
-            do throws(FileError) { try SavedFile.write(file.bytes, to: path) } catch {
-                throw ToolError(error)
-            }
+            try SavedFile.write(file.bytes, to: path)
             ToolOutput.writeError(notes)
         }
         return true
