@@ -205,7 +205,8 @@ def test_files_that_do_not_belong(place, monkeypatch):
     shell(place, CLONE + """printf '*.env\\nbuild/\\n' > .gitignore; echo mine.txt > .git/info/exclude
         cd pay; echo 1 | tee kept.env kept.orig; git add -f kept.env kept.orig; mkdir build; ln -s / build/link""")
     strays = dict.fromkeys(["local.env", "build/out", "mine.txt", "app.ini.orig", "deep/key.rej", "app.ini.bak",
-                            "app_BACKUP_4711.ini", "app_REMOTE_4711.ini", "app.ini.OLD", "app.ini:Zone.Identifier"], b"secret")
+                            "app_BACKUP_4711.ini", "app_REMOTE_4711.ini", "app.ini.OLD",
+                            "app.ini:Zone.Identifier"], b"secret")
     wanted = FILES | {"kept.env": b"1\n", "kept.orig": b"1\n", ":(new) *": b"a\r\n"}
     wanted |= dict.fromkeys(["API_BASE_1", "game.save", "db.bak/url"], b"1")
     place.write("clone/pay", strays | wanted)

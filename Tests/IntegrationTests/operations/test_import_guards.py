@@ -287,8 +287,8 @@ OVERSIZED = {
 
 def capped(place, line, code):
     """Runs a line with 1.5 GB of address space and 30 seconds of CPU time, and returns its messages."""
-    result = place.run(["sh", "-c", f"ulimit -v 1500000; ulimit -t 30; ctl='{' '.join(place.command())}'; {line}"], code)
-    return result.stderr.decode()
+    start = f"ulimit -v 1500000; ulimit -t 30; ctl='{' '.join(place.command())}'; "
+    return place.run(["sh", "-c", start + line], code).stderr.decode()
 
 
 @pytest.mark.long_except("device")

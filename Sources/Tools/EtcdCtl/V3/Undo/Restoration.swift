@@ -107,8 +107,8 @@ struct Restoration {
         } catch {
             throw ToolError(
                 "cannot save the old keys to a file, so a compaction could interrupt the undo: "
-                    + "\(error.message). Nothing was changed; select fewer keys, or set TMPDIR to a "
-                    + "directory with free space.")
+                    + "\(error.message). Nothing was changed; select fewer keys, or set TMPDIR "
+                    + "to a directory with free space.")
         }
     }
 }
