@@ -202,8 +202,7 @@ const chinese = {
     'Value': '值',
     'Version': '版本',
     'Views': '视图',
-    'Voting members that respond: {0} of {1}. A quorum needs {2}.':
-        '有响应的投票成员：{0} / {1}。法定人数为 {2} 个。',
+    'Voting members that respond: {0} of {1}. A quorum needs {2}.': '有响应的投票成员：{0} / {1}。法定人数为 {2} 个。',
     'Waiting for changes …': '正在等待变更…',
     'Waiting for the member …': '正在等待成员响应…',
     'Watch': '监听',
