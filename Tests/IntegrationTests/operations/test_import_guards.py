@@ -130,6 +130,31 @@ def test_advice_for_deletions(place):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("exported, imported", [("/prod/pay/", "/prod/"), ("/prod/", "/prod/pay/")])
+def test_directory_with_the_prefix_of_another_level(place, exported, imported):
+    keys = dict.fromkeys(["pay/app", "shop/other"], b"1")
+    for key, value in keys.items():
+        place.put("/prod/" + key, value)
+    place.ctl("export", "--prefix", exported, "--dir", "p")
+    words = ["import", "p", "--prefix", imported, "--prune", "--yes"]
+    assert b"check --prefix" in place.ctl(*words, code=1).stderr
+    assert place.keys("/prod/") == keys
+    place.ctl(*words, "--force")
+    assert place.keys(imported) == place.files("p")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("place", ["v2"], indirect=True)
+def test_import_that_is_killed_at_its_end(place, saved):
+    """The plain file is deleted only after the password of the encrypted one is printed."""
+    place.put("/p/key", "old")
+    place.write("p", {"key": b"new"})
+    killer = ["strace", "-fo", "/dev/null", "-e", "inject=?unlink,unlinkat:signal=KILL"]
+    place.undo(place.run(killer + place.command(*IMPORT, "--v2"), code=-9))
+    assert place.keys("/p/") == {"key": b"old"}
+
+
+@pytest.mark.long
 def test_dump_of_one_key(place):
     for key in "ab":
         place.put("/p/" + key, "1")
@@ -200,6 +225,9 @@ def test_finished_import_leaves_no_readable_value(place, saved):
         place.ctl(*IMPORT)
         (file,) = saved.iterdir()
         os.utime(file, (time.time() - days * 86400,) * 2)
+    killed = saved / "etcd-import-1-1.json.part"
+    killed.write_text("secret")
+    os.utime(killed, (0, 0))
     place.write("p", {"password": b"last"})
     place.ctl(*IMPORT)
     assert file.exists() and len(os.listdir(saved)) == 2
@@ -267,15 +295,13 @@ def test_undo_of_deleted_keys_needs_little_memory(closing, tmp_path):
 
 
 OVERSIZED = {
-    "5 GiB": ("truncate -s 5G f; $ctl import f", 1, "too large"),
-    "3 GiB": ("truncate -s 3G f; $ctl import f", 1, "too large"),
+    **{f"{command} of {size}": (f"truncate -s {size} f; $ctl {command} f", 1, "too large") for command, size in [
+        ("import", "5G"), ("import", "3G"), ("import --resume", "3G"), ("undo --resume", "3G")]},
     "device": ("$ctl import /dev/zero", 1, "neither an export"),
     "endless text": ("yes | $ctl import - --yes", 1, "neither an export"),
     "endless JSON": ("(echo '{\"keys\":['; yes '{\"key\":\"a\",\"value\":\"1\"},') | $ctl diff -", 2, "too large"),
     "many values": ("(echo '{\"keys\":['; yes 1, | head -c 90M; echo 1]}) > f; $ctl import f", 1, "too large"),
     "many lines": ("(echo '\"keys\"'; yes | head -c 90M) > f; $ctl import f", 1, "neither an export"),
-    "resumed import": ("truncate -s 3G f; $ctl import --resume f", 1, "too large"),
-    "resumed undo": ("truncate -s 3G f; $ctl undo --resume f", 1, "too large"),
     "directory": ("mkdir p; truncate -s 60M $(seq -f p/%g 50); $ctl import p --prefix /p/", 1, "too large"),
     "value": ("$ctl put key < /dev/zero", 1, "too large"),
     "diff of line ends": ("mkdir p; yes '' | head -c 60M > p/f; $ctl diff p --prefix /p/ >&2", 1, "not shown"),

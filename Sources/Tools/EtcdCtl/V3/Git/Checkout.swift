@@ -164,6 +164,7 @@ struct Checkout {
 
     /// Returns the files whose content git has.
     func unmodified(among paths: [Bytes]) throws(ToolError) -> [Bytes] {
+        if paths.isEmpty { return [] }
         let modified = Set(try git.fields("ls-files -z --modified"))
         return paths.filter { objects[$0] != nil && !modified.contains($0) }
     }
@@ -174,7 +175,8 @@ struct Checkout {
     func doubts(about changes: [(path: Bytes, change: UndoChange)]) throws(ToolError) -> [Obstacle]
     {
         let tracked = changes.map(\.path).filter { objects[$0] != nil }
-        let attributes = try git.fields("check-attr -z --stdin filter", paths: tracked)
+        let attributes: [Bytes] =
+            tracked.isEmpty ? [] : try git.fields("check-attr -z --stdin filter", paths: tracked)
         var filters: [Bytes: Bytes] = [:]
         for (path, place) in zip(tracked, stride(from: 2, to: attributes.count, by: 3))
         where !["unspecified", "unset", "set"].contains(where: attributes[place].equals) {

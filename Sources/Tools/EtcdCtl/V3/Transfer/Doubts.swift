@@ -29,7 +29,28 @@ extension Comparison {
                 doubts.append(Obstacle(name: change.key, reason: flaw))
             }
         }
+        if source.directory != nil {
+            doubts += shifted(among: changes, below: source.prefix ?? .empty)
+        }
         return doubts + lookAlikes(among: changes.filter { $0.present == nil }.map(\.key))
+    }
+
+    /// Returns the deletions which show that the prefix is too short or too long for a directory:
+    /// no file has a key, but one has it on another level.
+    private func shifted(among changes: [UndoChange], below prefix: Bytes) -> [Obstacle] {
+        let deleted = changes.filter { $0.value == nil }.map { $0.key.dropFirst(prefix.count) }
+        if deleted.isEmpty || wanted.pairs.keys.contains(where: { present.pairs[$0] != nil }) {
+            return []
+        }
+        func tails(_ path: Bytes) -> [Bytes] {
+            KeyPath.parents(of: [path]).map { path.dropFirst($0.count + 1) }
+        }
+        let files = Set(wanted.pairs.keys.map { $0.dropFirst(prefix.count) })
+        let deeper = Set(files.flatMap(tails))
+        let reason =
+            "it would be deleted, but its file seems to be on another level; check --prefix"
+        return deleted.filter { deeper.contains($0) || !files.isDisjoint(with: tails($0)) }
+            .map { Obstacle(name: prefix + $0, reason: reason) }
     }
 
     /// Returns the new keys whose names, or directories, are another Unicode form of existing ones.

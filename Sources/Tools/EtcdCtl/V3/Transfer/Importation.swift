@@ -154,25 +154,21 @@ struct Importation {
 
     // MARK: After the writes
 
-    /// Prints the command that takes back this import. The saved file is deleted if that command
-    /// does not need it, and is otherwise encrypted, unless `--resume` may follow.
+    /// Prints the command that takes back this import. If that needs the saved file, it gets an
+    /// encrypted copy, unless `--resume` may follow.
     private func showUndo(saved: String?, keepsFile: Bool = false) async {
-        var command: String
-        if !keepsFile, let byRevisions = await undoByRevisions() {
-            command = byRevisions
-            if let saved { SavedFile.remove(saved) }
-        } else {
-            var path = saved
-            if path == nil { path = try? await save(isNeeded: false) }
-            guard let path else { return }
+        var (plain, command) = (saved, keepsFile ? nil : await undoByRevisions())
+        if command == nil {
+            if plain == nil { plain = try? await save(isNeeded: false) }
+            guard let path = plain else { return }
             let sealed = keepsFile ? nil : SavedFile.seal(path)
-            command = undoCommand(of: sealed ?? path)
-            command +=
-                sealed == nil
-                ? "\nThat file has the old and new values. Delete it when you no longer need it."
-                : "\nOnly this line opens that file, which is kept for \(SavedFile.days) days."
+            if sealed == nil { plain = nil }
+            command =
+                undoCommand(of: sealed ?? path) + "\nThat file is kept for \(SavedFile.days) days."
         }
-        ToolOutput.writeError("To take this import back:\n  \(command)\n")
+        ToolOutput.writeError("To take this import back:\n  \(command ?? "")\n")
+        // Until that line is out, the plain file is the only way back.
+        if let plain { SavedFile.remove(plain) }
     }
 
     private func undoCommand(of saved: String) -> String {

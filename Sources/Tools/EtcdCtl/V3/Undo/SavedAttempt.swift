@@ -25,7 +25,7 @@ extension KeyFile {
 /// That of a finished import may have the only copy of the old values, but nobody may ever need it.
 /// So it is encrypted, and its name is the path, a colon and the key, which is stored nowhere.
 enum SavedFile {
-    /// For how long an encrypted file is kept.
+    /// For how long the file of an import is kept.
     static let days = 7
     private static let ending = ".sealed"
     /// The plaintext is encrypted in parts of this size, to which a nonce and a tag are added.
@@ -65,16 +65,14 @@ enum SavedFile {
         }
     }
 
-    /// Encrypts a file, and returns its new name; `nil` if it stays as it is.
+    /// Writes an encrypted copy of a plain file, and returns its name; `nil` if there is none.
     static func seal(_ name: String) -> String? {
-        if parts(of: name).key != nil { return name }
         let secret = RandomText.make()
-        guard let content = try? PosixFileSystem().contents(of: name),
+        guard parts(of: name).key == nil, let content = try? PosixFileSystem().contents(of: name),
             let sealed = try? map(
                 content, by: partBytes, { try ChaChaPoly.seal($0, using: key(secret)).combined }),
             (try? write(sealed, to: name + ending)) != nil
         else { return nil }
-        remove(name)
         return "\(name)\(ending):\(secret)"
     }
 
@@ -113,9 +111,9 @@ enum SavedFile {
 
     static func remove(_ name: String) { try? PosixFileSystem().remove(parts(of: name).path) }
 
-    /// Deletes the old files of finished imports.
+    /// Deletes the old files of imports, also of killed ones.
     static func removeExpired(except kept: String?) {
-        for path in own(start: "etcd-import-", end: ending)
+        for path in own(start: "etcd-import-", end: "")
         where age(of: path) ?? 0 > days * 86_400 && kept?.hasPrefix(path) != true {
             remove(path)
         }
